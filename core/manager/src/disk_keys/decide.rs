@@ -46,8 +46,8 @@ pub(super) struct KeyringTarget {
     pub(super) new_unlock_key: Option<EncryptedUnlockKey>,
 }
 
-/// Returns the next step for a manager with these `keys`. `record_count` is the number of records written with its
-/// current DEK.
+/// Returns the next step for a manager with these `keys`: encrypting its keyring with another unlock key (`Rewrap`), or
+/// replacing its data encryption key (DEK). `record_count` is the number of records written with the current DEK.
 pub(super) fn decide(state: &State, keys: &KeyStatus, record_count: u64, now_ms: i64) -> KeyStep {
     if state.cluster().is_none() {
         return KeyStep::Wait { until_ms: None };
@@ -59,6 +59,7 @@ pub(super) fn decide(state: &State, keys: &KeyStatus, record_count: u64, now_ms:
         return KeyStep::ContinueRotation;
     }
 
+    // The cluster numbers its requests for new DEKs, and `keys.dek_order` is the last one that this manager has met.
     let last_dek_order = state.keys().last_dek_order;
     if keys.dek_order < last_dek_order {
         return KeyStep::BeginRotation { dek_order: last_dek_order };

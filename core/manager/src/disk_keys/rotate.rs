@@ -79,7 +79,8 @@ fn decrypt_unlock_key(context: &Context, epoch: u32, encrypted_key: &[u8]) -> Re
         .map_err(|source| KeyStepError::DecryptUnlockKey { epoch, source })
 }
 
-/// Adds a new DEK to the keyring, which keeps the old one too. The change is durable when this function returns.
+/// Adds a new data encryption key (DEK) to the keyring, which keeps the old one too. The change is durable on return.
+/// `dek_order` is the number of the cluster's latest request for a new DEK, which this key satisfies.
 pub(super) fn begin_rotation(context: &Context, dek_order: u64) -> Result<(), KeyStepError> {
     let now_ms = context.clock.now_ms();
     let result = context.consensus.run_blocking(|| {

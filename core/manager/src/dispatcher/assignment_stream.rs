@@ -32,7 +32,7 @@ pub(crate) struct AssignmentStream {
     session_end_token: CancellationToken,
     /// Whether the worker has reported all the files it has (its inventory) in this session, and that report has been
     /// applied.
-    has_inventory: watch::Receiver<bool>,
+    has_reported_its_files: watch::Receiver<bool>,
     changes: broadcast::Receiver<ChangedTasks>,
     /// Whether the last call of `record_erasures` failed. If so, the stream examines all tasks at the next change,
     /// which retries the call.
@@ -51,7 +51,7 @@ impl AssignmentStream {
         context: Context,
         node: NodeId,
         session_end_token: CancellationToken,
-        has_inventory: watch::Receiver<bool>,
+        has_reported_its_files: watch::Receiver<bool>,
         worker_key: &[u8],
     ) -> Result<impl Stream<Item = Result<v1::AssignmentsMessage, Status>> + use<>, TransitError> {
         let offer = TransitOffer::new(&*context.random);
@@ -61,7 +61,7 @@ impl AssignmentStream {
             context,
             node,
             session_end_token,
-            has_inventory,
+            has_reported_its_files,
             changes,
             must_retry_erasures: false,
             sent: SentAssignments::default(),
@@ -94,7 +94,7 @@ impl AssignmentStream {
                 () = self.session_end_token.cancelled() => return self.removal_error().map(Err),
                 () = self.context.stop.cancelled() => return None,
                 // Erasures can be recorded only once the worker has listed its files, so examine all tasks again.
-                Ok(()) = self.has_inventory.changed() => ChangedTasks::All,
+                Ok(()) = self.has_reported_its_files.changed() => ChangedTasks::All,
                 changed = wakeups::next(&mut self.changes) => changed,
             };
             let changed = if self.must_retry_erasures { ChangedTasks::All } else { changed };
@@ -143,7 +143,7 @@ impl AssignmentStream {
     /// An earlier session may have sent such a file, so this does nothing until the worker has reported which files it
     /// has (its inventory). The stream examines all tasks again at that point.
     async fn record_erasures(&self, receipts: Vec<Receipt>) -> Result<(), ProposeError> {
-        if !*self.has_inventory.borrow() {
+        if !*self.has_reported_its_files.borrow() {
             return Ok(());
         }
         for batch in receipts.chunks(limits::REPORT_ITEMS_MAX) {

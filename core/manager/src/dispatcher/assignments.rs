@@ -173,6 +173,7 @@ fn lease_ms(state: &State, node: &NodeId, secret: &SecretId) -> u64 {
         Some(secret) => secret.lease_ms,
         None => 0,
     };
+    // The secret's setting is capped if the node is a runner, the temporary worker for one program.
     runner::lease_ms(state, node, secret_lease_ms)
 }
 
@@ -282,7 +283,8 @@ impl SentAssignments {
         versions
     }
 
-    /// Adds to `update` that a task no longer exists, if the worker knows of that task.
+    /// Adds to `update` that a task no longer exists, if the worker knows of that task. The task is listed as removed
+    /// if it was still assigned to the worker, and in any case as forgotten, so that the worker deletes its logs.
     fn forget_task(&mut self, id: &TaskId, update: &mut AssignmentUpdate) {
         let Some(sent_task) = self.tasks.remove(id) else { return };
         if sent_task.assignment.is_some() {
@@ -318,7 +320,8 @@ impl SentAssignments {
             }
         }
 
-        // The first message, which lists all assignments, also says which tasks the worker has reported as started.
+        // The first message, which lists all assignments, also says which tasks the worker has reported as started. A
+        // worker that has restarted learns from this which tasks ended when it stopped.
         if update.complete && task.is_live() && task.status.state >= TaskState::Starting {
             update.started.insert(task.id.clone());
         }

@@ -103,7 +103,8 @@ pub(crate) fn node_removed_error(node: &NodeId) -> Status {
     Status::permission_denied(format!("Permission denied: node {node} was removed from swarm"))
 }
 
-/// Builds the current instructions for a node, or returns `None` if the node was removed.
+/// Builds the current instructions for a node: its role and heartbeat period, the managers' addresses, the trusted root
+/// certificates, and whether to renew its own certificate. Returns `None` if the node was removed.
 fn build_message(state: &State, node: &NodeId, session_id: &str, own_address: &str) -> Option<v1::SessionMessage> {
     let node = state.nodes().get(node)?;
     let cluster = state.cluster();

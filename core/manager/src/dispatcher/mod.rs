@@ -143,7 +143,10 @@ impl DispatcherHandler {
             .take(NODE_INFO_ENTRIES_MAX)
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
-        let has_changed = self.context.replica.read(|state| state.has_format_4() && *state.node_info(node) != info);
+        let has_changed = self.context.replica.read(|state| {
+            let can_store_info = state.has_format_4();
+            can_store_info && *state.node_info(node) != info
+        });
         if !has_changed {
             return;
         }
@@ -241,12 +244,17 @@ impl Dispatcher for DispatcherHandler {
 
         let request = request.into_inner();
         let sessions = &self.context.tables.sessions;
-        let has_inventory = sessions
+        let has_reported_its_files = sessions
             .watch_inventory_applied(&node, &request.session_id)
             .map_err(|error| self.session_failure(&node, error))?;
-        let messages =
-            AssignmentStream::open(self.context.clone(), node, session_end_token, has_inventory, &request.transit_key)
-                .map_err(|error| Failure::invalid(error.to_string()))?;
+        let messages = AssignmentStream::open(
+            self.context.clone(),
+            node,
+            session_end_token,
+            has_reported_its_files,
+            &request.transit_key,
+        )
+        .map_err(|error| Failure::invalid(error.to_string()))?;
         Ok(Response::new(messages.boxed()))
     }
 

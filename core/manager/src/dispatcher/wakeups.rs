@@ -13,7 +13,8 @@ use crate::context::Context;
 use crate::context::wakeups::Wakeups;
 use crate::replica::Changes;
 
-/// Wakes the affected streams after each change, for as long as this manager leads.
+/// Wakes the affected streams after each change, for as long as this manager leads. Each worker has two streams: one
+/// for its tasks and their secrets (`assignments`), and one for its role and the cluster's settings (`instructions`).
 pub(crate) async fn run(context: Context) {
     let Wakeups { assignments, instructions } = &context.tables.wakeups;
     let mut applied = context.replica.subscribe();
@@ -57,19 +58,19 @@ pub(super) struct NodeTracker {
     /// been removed.
     task_nodes: BTreeMap<TaskId, NodeId>,
     managers: BTreeSet<NodeId>,
-    settings: SettingsVersion,
+    settings: ClusterSettingsVersion,
 }
 
 /// A version stamp for the cluster settings that are sent to every node. Comparing two stamps shows whether the
 /// settings have changed. A joining node does not change the stamp.
 #[derive(Default, PartialEq)]
-struct SettingsVersion {
+struct ClusterSettingsVersion {
     /// The Raft index of the last change to the settings.
     index: Option<u64>,
     format: u8,
 }
 
-impl SettingsVersion {
+impl ClusterSettingsVersion {
     fn current(state: &State) -> Self {
         Self { index: state.cluster().map(|cluster| cluster.version_index), format: state.format() }
     }
@@ -91,7 +92,7 @@ impl NodeTracker {
     pub(super) fn new(state: &State) -> Self {
         let task_nodes = state.tasks().values().filter_map(|task| Some((task.id.clone(), task.node.clone()?)));
         let managers = state.managers().map(|node| node.id.clone()).collect();
-        Self { task_nodes: task_nodes.collect(), managers, settings: SettingsVersion::current(state) }
+        Self { task_nodes: task_nodes.collect(), managers, settings: ClusterSettingsVersion::current(state) }
     }
 
     /// Returns the nodes that `changes` affect, and updates the tracker to `state`.
@@ -118,7 +119,7 @@ impl NodeTracker {
                 }
                 ObjectKey::Node(id) => self.note_node_change(state, id, &mut affected),
                 ObjectKey::Cluster => {
-                    let settings = SettingsVersion::current(state);
+                    let settings = ClusterSettingsVersion::current(state);
                     affected.all_instructions |= settings != self.settings;
                     self.settings = settings;
                 }

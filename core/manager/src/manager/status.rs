@@ -250,6 +250,7 @@ impl Reporter {
     /// Builds this manager's current status. If the disk is full, this also schedules the next check of the disk.
     fn build_status(&self, raft_status: &RaftStatus, state: &mut ReporterState) -> v1::ManagerStatus {
         let Context { config, consensus, .. } = &self.context;
+        // The digest is a hash of the cluster state, which shows whether the managers' copies agree.
         let (applied, digest) = consensus.run_blocking(|| self.context.replica.digest());
         let log = consensus.log_status();
         let at_ms = self.context.clock.now_ms();

@@ -52,10 +52,10 @@ impl Change {
     /// with the same key. The key names the affected member, or the kind of change if no single member is affected.
     pub(crate) fn subject(&self) -> String {
         match self {
-            Self::Settle => "settle".to_owned(),
+            Self::Settle => "settle".to_owned(), // finishes an interrupted change of the voters
             Self::HandOver => "hand-over".to_owned(),
             Self::SetRole { node, .. } => format!("role of {node}"),
-            Self::Welcome { node } => format!("state of {node}"),
+            Self::Welcome { node } => format!("state of {node}"), // marks the node as ready
             Self::Readdress { raft_id, .. }
             | Self::DropLearner { raft_id }
             | Self::RemoveVoter { raft_id }
@@ -150,7 +150,7 @@ impl MembershipView {
 pub(crate) fn decide(state: &State, view: &MembershipView, delayed_subjects: &BTreeSet<String>) -> Option<Change> {
     let comparison = Comparison::new(state, view)?;
     if view.is_joint {
-        // No other change is possible until the interrupted one is finished.
+        // Raft is between an old and a new set of voters. No other change is possible until `Settle` has finished that.
         let is_delayed = delayed_subjects.contains(&Change::Settle.subject());
         return if is_delayed { None } else { Some(Change::Settle) };
     }

@@ -91,6 +91,7 @@ async fn back_up_and_record(context: &Context, schedule: &BackupSchedule) -> boo
 /// Encrypts the cluster state for the schedule's recipients, and writes it to a new file. Returns the description of
 /// the backup that is to be stored in the cluster state.
 async fn write_backup(context: &Context, schedule: &BackupSchedule) -> io::Result<Backup> {
+    // The permit allows only one backup at a time, because each needs memory for a copy of the state.
     let permit = Arc::clone(&context.tables.backup_permit).acquire_owned().await.map_err(io::Error::other)?;
     let encryption = BackupEncryption::to_recipients(&schedule.recipients).map_err(io::Error::other)?;
     let state = context.replica.read(State::clone);
@@ -101,7 +102,8 @@ async fn write_backup(context: &Context, schedule: &BackupSchedule) -> io::Resul
     let time = Timestamp::from_millisecond(created_at_ms).unwrap_or_default().strftime("%Y%m%dT%H%M%SZ");
     // A cluster that was restored from a backup adds a suffix to its file names, because the original cluster may still
     // be writing to the same directory.
-    let suffix = if state.outside_held_since_ms().is_some() { "-restored" } else { "" };
+    let is_restored_cluster = state.outside_held_since_ms().is_some();
+    let suffix = if is_restored_cluster { "-restored" } else { "" };
     let path = Path::new(&schedule.directory).join(format!("wardroom-{time}-{cluster_id:.6}-{index}{suffix}.age"));
     let file = BackupFile { hostname: context.config.hostname.clone(), path: path.display().to_string() };
 

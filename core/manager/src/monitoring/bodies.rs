@@ -48,7 +48,7 @@ pub(super) struct BodyBuilder<'a> {
     pub(super) cluster_id: &'a str,
     /// When this cluster was restored from a backup. It is set only as long as the original cluster may still be
     /// running.
-    pub(super) restored_ms: Option<i64>,
+    pub(super) restored_at_ms: Option<i64>,
     pub(super) now_ms: i64,
 }
 
@@ -231,8 +231,8 @@ impl BodyBuilder<'_> {
             "cluster_id": self.cluster_id,
             "severity": severity,
         });
-        if let Some(restored_ms) = self.restored_ms {
-            labels["restored"] = format_time(restored_ms).into();
+        if let Some(restored_at_ms) = self.restored_at_ms {
+            labels["restored"] = format_time(restored_at_ms).into();
         }
         labels
     }
@@ -294,7 +294,7 @@ mod tests {
             text: "```\n@channel <!here> <https://example.org|click>".to_owned(),
             command: "wardroom status".to_owned(),
         };
-        let builder = BodyBuilder { cluster: "`prod`", cluster_id: "id", restored_ms: None, now_ms: 0 };
+        let builder = BodyBuilder { cluster: "`prod`", cluster_id: "id", restored_at_ms: None, now_ms: 0 };
         assert_eq!(
             builder.chat_body(&Content::Messages(&[message]))["text"],
             "```\n'prod': failure: ''' @channel ‹!here› ‹https://example.org|click›\n  \
@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn a_chat_message_has_at_most_2000_characters() {
-        let builder = BodyBuilder { cluster: &"c".repeat(63), cluster_id: "id", restored_ms: None, now_ms: 0 };
+        let builder = BodyBuilder { cluster: &"c".repeat(63), cluster_id: "id", restored_at_ms: None, now_ms: 0 };
         for length in [100, 250, 600, 5_000] {
             let messages = vec![Message { text: "é".repeat(length), ..long(MessageKind::Began) }; 9];
             let body = builder.chat_body(&Content::Messages(first_batch(ReceiverKind::Slack, &messages)));
@@ -319,7 +319,7 @@ mod tests {
 
     #[test]
     fn an_end_is_in_the_past_for_an_alertmanager_whose_clock_is_behind() {
-        let builder = BodyBuilder { cluster: "prod", cluster_id: "id", restored_ms: None, now_ms: 3_600_000 };
+        let builder = BodyBuilder { cluster: "prod", cluster_id: "id", restored_at_ms: None, now_ms: 3_600_000 };
         let alert = builder.alerts_for(&long(MessageKind::Ended)).remove(0);
         assert_eq!([&alert["startsAt"], &alert["endsAt"]], ["1970-01-01T00:00:00.000Z", "1970-01-01T00:59:00.000Z"]);
         assert_eq!(alert["labels"]["cluster_id"], "id");

@@ -21,7 +21,7 @@ use wardroom_view::attention::find_active_mute;
 use super::bodies::{BodyBuilder, Content, first_batch};
 use super::outbox::Outbox;
 use super::propose;
-use super::unrecorded::Unrecorded;
+use super::unrecorded::UnrecordedFindings;
 use crate::context::Context;
 use crate::hooks::{AlertError, AlertRequest};
 use crate::wire;
@@ -40,7 +40,11 @@ const IDLE_SLEEP: Duration = Duration::from_secs(86_400);
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// Runs one [`ReceiverLoop`] for each receiver, and starts another whenever a receiver is added.
-pub(super) async fn run(context: &Context, mut changes: watch::Receiver<()>, unrecorded: &watch::Sender<Unrecorded>) {
+pub(super) async fn run(
+    context: &Context,
+    mut changes: watch::Receiver<()>,
+    unrecorded: &watch::Sender<UnrecordedFindings>,
+) {
     let mut running_names = BTreeSet::new();
     let mut loops = FuturesUnordered::new();
     loop {
@@ -76,7 +80,7 @@ struct ReceiverLoop<'a> {
     context: &'a Context,
     name: String,
     changes: watch::Receiver<()>,
-    unrecorded: watch::Receiver<Unrecorded>,
+    unrecorded: watch::Receiver<UnrecordedFindings>,
     outbox: Outbox,
     backoff: Backoff,
     last_heartbeat_ms: i64,
@@ -184,7 +188,7 @@ impl ReceiverLoop<'_> {
 
     /// Sends a heartbeat, which tells the receiver that the cluster is alive. If the receiver was marked as failing, a
     /// success also notes that it has recovered.
-    async fn send_heartbeat(&mut self, receiver: &Receiver, unrecorded: &Unrecorded) -> Result<(), AlertError> {
+    async fn send_heartbeat(&mut self, receiver: &Receiver, unrecorded: &UnrecordedFindings) -> Result<(), AlertError> {
         self.last_heartbeat_ms = self.context.now_ms();
         let open = open_alerts(self.context, unrecorded);
         let resolved = self.outbox.recently_resolved(self.last_heartbeat_ms);
@@ -234,7 +238,7 @@ impl ReceiverLoop<'_> {
         let change = MonitoringChange::NoteDelivery { receiver: self.name.clone(), delivery };
         let is_recorded = propose(self.context, change).await;
         if is_recorded {
-            self.outbox.note_recorded();
+            self.outbox.note_delivery_recorded();
         }
         is_recorded
     }
@@ -258,7 +262,7 @@ fn is_permanent_refusal(error: &AlertError) -> bool {
 
 /// Returns a message for each alert that is still firing. These are the open findings for which an alert was sent,
 /// except for those that are muted now.
-fn open_alerts(context: &Context, unrecorded: &Unrecorded) -> Vec<Message> {
+fn open_alerts(context: &Context, unrecorded: &UnrecordedFindings) -> Vec<Message> {
     let now_ms = context.now_ms();
     context.replica.read(|state| {
         let monitoring = wire::monitoring_to_proto(state).unwrap_or_default();
@@ -312,8 +316,8 @@ async fn send_with_timeout(
 async fn send(context: &Context, destination: &Destination, payload: &Content<'_>) -> Result<(), AlertError> {
     let cluster = context.replica.read(|state| state.cluster().map(|cluster| cluster.name.clone())).unwrap_or_default();
     let cluster_id = &context.config.cluster_id;
-    let restored_ms = context.replica.read(State::outside_held_since_ms);
-    let builder = BodyBuilder { cluster: &cluster, cluster_id, restored_ms, now_ms: context.now_ms() };
+    let restored_at_ms = context.replica.read(State::outside_held_since_ms);
+    let builder = BodyBuilder { cluster: &cluster, cluster_id, restored_at_ms, now_ms: context.now_ms() };
     let body = builder.body(destination.kind, payload);
     if destination.kind == ReceiverKind::Hook {
         return Ok(context.hooks.run_alert_hook(&destination.target, &body).await?);

@@ -14,7 +14,7 @@ use wardroom_view::attention::{self, Check, ClusterFinding};
 use wardroom_view::secret_index::SecretIndex;
 
 use super::tracker::{Round, Tracker};
-use super::unrecorded::Unrecorded;
+use super::unrecorded::UnrecordedFindings;
 use super::{activity, values};
 use crate::context::Context;
 use crate::raft::ProposeError;
@@ -39,7 +39,7 @@ pub(super) async fn run(
     context: &Context,
     mut changes: watch::Receiver<()>,
     mut value_findings: watch::Receiver<Option<Vec<Finding>>>,
-    unrecorded: &watch::Sender<Unrecorded>,
+    unrecorded: &watch::Sender<UnrecordedFindings>,
 ) {
     let mut applied = context.replica.subscribe_index();
     let mut statuses = context.managers.subscribe();
@@ -161,11 +161,11 @@ fn duplicates_of_manager_down<'a>(findings: impl Iterator<Item = &'a Finding>) -
 async fn record_changes(
     context: &Context,
     new_changes: FindingChanges,
-    unrecorded: &watch::Sender<Unrecorded>,
+    unrecorded: &watch::Sender<UnrecordedFindings>,
 ) -> bool {
     let before = unrecorded.borrow().clone();
     let changes = before.merged_with(new_changes);
-    let mut after = Unrecorded::default();
+    let mut after = UnrecordedFindings::default();
     if changes != FindingChanges::default() {
         let command = Command::Monitoring(MonitoringChange::RecordFindings(changes.clone()));
         match context.proposer.propose_as_system(command).await {
@@ -175,12 +175,12 @@ async fn record_changes(
             // next round works them out again if they are still needed.
             Err(error) => {
                 tracing::debug!(%error, "the findings were not recorded");
-                after = Unrecorded { is_failing: true, ..before.clone() };
+                after = UnrecordedFindings { is_failing: true, ..before.clone() };
             }
         }
     }
 
-    let is_recorded = after == Unrecorded::default();
+    let is_recorded = after == UnrecordedFindings::default();
     if after != before {
         unrecorded.send_replace(after);
     }
@@ -189,6 +189,7 @@ async fn record_changes(
 
 /// Builds the same view of the cluster that `wardroom status` reads, which has only a summary of the secrets.
 fn status_view(state: &State, now_ms: i64) -> ClusterView {
+    // The summary lists the secrets that may need attention, and `left_out` counts the others.
     let (mut objects, left_out) = wire::secret_summary(state, now_ms);
     let other_kinds = attention::KINDS.iter().filter(|kind| **kind != Kind::Secret);
     let after_audit_sequence = 0;

@@ -40,6 +40,7 @@ pub(crate) async fn lead(context: Context) {
 
     let (change_sender, changes) = watch::channel(());
     let (value_findings_sender, value_findings) = watch::channel(None);
+    // The findings (problems) that full disks keep out of the cluster state, but whose alerts must still be sent.
     let unrecorded = watch::Sender::default();
     // Filter the applied changes once here, so that the monitoring loops wake only for changes to monitoring data, and
     // not for every log entry.

@@ -71,7 +71,7 @@ impl Outbox {
 
     /// Notes that a delivery result was written to the cluster state. Any such result replaces the receiver's earlier
     /// failure there, so a recovery no longer has to be recorded separately.
-    pub(super) fn note_recorded(&mut self) {
+    pub(super) fn note_delivery_recorded(&mut self) {
         self.has_recovered = false;
     }
 

@@ -195,7 +195,7 @@ struct Overflow {
 fn limit_findings(round: &Round<'_>, findings: Vec<Finding>) -> Vec<Finding> {
     let (mut selected, mut new_findings): (Vec<_>, Vec<_>) =
         findings.into_iter().partition(|finding| round.recorded.contains_key(&finding.name));
-    new_findings.sort_by_key(|finding| finding.severity);
+    new_findings.sort_by_key(|finding| finding.severity); // the worst severity sorts first
 
     // Count the findings for each check and severity, for `PER_CHECK_AND_SEVERITY_MAX`. Muted findings do not count
     // towards that limit.

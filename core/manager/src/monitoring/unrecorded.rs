@@ -11,14 +11,14 @@ use wardroom_state::model::monitoring::Finding;
 const MESSAGES_MAX: usize = 200;
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct Unrecorded {
+pub(super) struct UnrecordedFindings {
     pub(super) changes: FindingChanges,
     /// Whether the last attempt to record findings failed for a reason other than full disks. The cluster cannot report
     /// problems then, so it stops sending heartbeats to the alert receivers.
     pub(super) is_failing: bool,
 }
 
-impl Unrecorded {
+impl UnrecordedFindings {
     /// Returns the `recorded` findings as they will be once these changes are recorded too.
     pub(super) fn applied_to(&self, recorded: &BTreeMap<String, Finding>) -> BTreeMap<String, Finding> {
         let mut findings = recorded.clone();

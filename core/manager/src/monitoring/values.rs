@@ -57,11 +57,11 @@ pub(super) async fn run(context: &Context, findings: watch::Sender<Option<Vec<Fi
         tokio::time::sleep(delay / 2).await;
         discard_queued(&mut applied);
 
-        let inventory = context.replica.read(Inventory::new);
-        findings.send_replace(Some(inventory.findings(context).await));
+        let search_input = context.replica.read(SearchInput::new);
+        findings.send_replace(Some(search_input.findings(context).await));
         // Pause in proportion to the work done, to limit the share of the leader's CPU time that searches take.
-        let pause = PAUSE_PER_UNIT * u32::try_from(inventory.units_of_work()).unwrap_or(u32::MAX);
-        drop(inventory);
+        let pause = PAUSE_PER_UNIT * u32::try_from(search_input.units_of_work()).unwrap_or(u32::MAX);
+        drop(search_input);
 
         tokio::time::sleep(pause).await;
         if !next_change(&mut applied, |applied| applied.touches(affects_findings)).await {
@@ -76,13 +76,13 @@ fn affects_findings(key: &ObjectKey) -> bool {
 
 /// A copy of the parts of the cluster state that the search for exposed values needs, so that the state is not locked
 /// during the search. The copy is cheap, because it shares the secrets and services with the state.
-struct Inventory {
+struct SearchInput {
     secrets: Objects<SecretId, Secret>,
     services: Objects<ServiceId, Service>,
     configs: Vec<Secret>,
     teams: Teams,
     /// The names of the operators who were removed from the cluster, and have not been added again since.
-    removed_names: BTreeSet<String>,
+    removed_operator_names: BTreeSet<String>,
     former_operators: Vec<v1::FormerOperator>,
     access_history: Option<v1::AccessHistory>,
 }
@@ -96,32 +96,33 @@ type Mark<'a> = (Option<&'a str>, u32);
 /// Hashes and counts derived from the secret values. The search works with these, so that it does not have to keep the
 /// plaintext in memory.
 #[derive(Default)]
-struct Digests<'a> {
-    /// The key for the hashes in `marks`. Each search uses a new random key.
-    mark_key: u64,
+struct ValueIndex<'a> {
+    /// The key for the hashes in `piece_hashes`. Each search uses a new random key.
+    hash_key: u64,
     /// A short hash of each password or key found in the secret values, with the secret that contains it. Sorted by
     /// hash, for binary search.
-    marks: Vec<(Mark<'a>, &'a SecretId)>,
+    piece_hashes: Vec<(Mark<'a>, &'a SecretId)>,
     /// The secrets that belong to an environment, such as staging, grouped by team and by a fingerprint of the value.
     /// The secrets in one group have the same value.
-    variables: BTreeMap<(Option<&'a str>, [u8; 32]), Vec<&'a Secret>>,
-    /// For each of [`Inventory::removed_names`], the number of current values that this operator could read.
+    environment_secrets_by_value: BTreeMap<(Option<&'a str>, [u8; 32]), Vec<&'a Secret>>,
+    /// For each of [`SearchInput::removed_operator_names`], the number of current values that this operator could read.
     readable_counts: Vec<usize>,
 }
 
-impl Inventory {
+impl SearchInput {
     fn new(state: &State) -> Self {
         let former_operators: Vec<_> =
             state.monitoring().former_operators.iter().map(wire::former_operator_to_proto).collect();
         let former_names = former_operators.iter().map(|operator| operator.name.clone());
-        let removed_names = former_names.filter(|name| state.operator_named(name, state.at_ms()).is_none()).collect();
+        let removed_operator_names =
+            former_names.filter(|name| state.operator_named(name, state.at_ms()).is_none()).collect();
         let from_first_name = "";
         Self {
             secrets: state.secrets().clone(),
             services: state.services().clone(),
             configs: state.secrets_by_name(CONFIG_PREFIX, from_first_name).cloned().collect(),
             teams: state.teams().clone(),
-            removed_names,
+            removed_operator_names,
             former_operators,
             access_history: wire::access_history_to_proto(state),
         }
@@ -135,11 +136,11 @@ impl Inventory {
 
     /// Runs all [`CHECKS`].
     async fn findings(&self, context: &Context) -> Vec<Finding> {
-        let digests = self.digest_values(context).await;
-        let mut findings = self.find_exposed_values(context, &digests).await;
-        findings.extend(digests.variables.into_values().filter_map(same_value_finding));
+        let value_index = self.index_values(context).await;
+        let mut findings = self.find_exposed_values(context, &value_index).await;
+        findings.extend(value_index.environment_secrets_by_value.into_values().filter_map(same_value_finding));
         // `readable_counts` says, for each removed operator, how many current values that operator could read.
-        for (name, readable_values) in self.removed_names.iter().zip(digests.readable_counts) {
+        for (name, readable_values) in self.removed_operator_names.iter().zip(value_index.readable_counts) {
             if readable_values > 0 {
                 findings.push(former_operator_finding(name, readable_values));
             }
@@ -148,11 +149,11 @@ impl Inventory {
     }
 
     /// Searches the services' environment variables and the configs for the values of secrets.
-    async fn find_exposed_values(&self, context: &Context, digests: &Digests<'_>) -> Vec<Finding> {
+    async fn find_exposed_values(&self, context: &Context, value_index: &ValueIndex<'_>) -> Vec<Finding> {
         let mut findings = Vec::new();
         for service in self.services.values() {
             for (variable, text) in service.spec.run.env.iter().filter_map(|entry| entry.split_once('=')) {
-                let secrets = self.find_secrets_in(context, &service.spec.name, text.as_bytes(), digests).await;
+                let secrets = self.find_secrets_in(context, &service.spec.name, text.as_bytes(), value_index).await;
                 let object = format!("{}/{variable}", service.spec.name);
                 let location = format!("variable {variable} of service {}", service.spec.name);
                 if let Some(finding) = exposed_value_finding(&object, &location, &secrets) {
@@ -163,7 +164,7 @@ impl Inventory {
 
         for config in &self.configs {
             let Some(text) = current_value(context, config) else { continue };
-            let secrets = self.find_secrets_in(context, &config.name, text.expose(), digests).await;
+            let secrets = self.find_secrets_in(context, &config.name, text.expose(), value_index).await;
             // `config/NAME` becomes `config NAME`.
             let location = config.name.replacen('/', " ", 1);
             if let Some(finding) = exposed_value_finding(&config.name, &location, &secrets) {
@@ -175,18 +176,21 @@ impl Inventory {
 
     /// Goes through all secrets once, and collects what the checks need to know about their current values. A value is
     /// decrypted only if there is something to compare it with.
-    async fn digest_values(&self, context: &Context) -> Digests<'_> {
-        // The values are searched for by short hashes, called marks. Each search uses a new key for them.
+    async fn index_values(&self, context: &Context) -> ValueIndex<'_> {
+        // The values are searched for by short keyed hashes. Each search uses a new key.
         let mut key_bytes = [0; 8];
         context.random.fill(&mut key_bytes);
-        let mark_key = u64::from_le_bytes(key_bytes);
-        let mut digests =
-            Digests { mark_key, readable_counts: vec![0; self.removed_names.len()], ..Digests::default() };
+        let hash_key = u64::from_le_bytes(key_bytes);
+        let mut value_index = ValueIndex {
+            hash_key,
+            readable_counts: vec![0; self.removed_operator_names.len()],
+            ..ValueIndex::default()
+        };
 
         let has_texts_to_search =
             !self.configs.is_empty() || self.services.values().any(|service| !service.spec.run.env.is_empty());
         let past_accesses: Vec<PastAccess<'_>> = self
-            .removed_names
+            .removed_operator_names
             .iter()
             .map(|name| {
                 PastAccess::for_operator(name, self.access_history.as_ref(), &self.former_operators, context.now_ms())
@@ -197,13 +201,13 @@ impl Inventory {
             if index % SECRETS_PER_TURN == 0 {
                 yield_now().await;
             }
-            digests.count_if_readable(secret, &past_accesses);
+            value_index.count_if_readable(secret, &past_accesses);
             if has_texts_to_search || is_environment_variable(secret) {
-                digests.add_value(context, secret, self.teams.owner(&secret.name));
+                value_index.add_value(context, secret, self.teams.owner(&secret.name));
             }
         }
-        digests.marks.sort_unstable_by_key(|(mark, _)| *mark);
-        digests
+        value_index.piece_hashes.sort_unstable_by_key(|(mark, _)| *mark);
+        value_index
     }
 
     /// Finds the secrets whose value, or a password in it, occurs in `text`. `object_name` is the name of the service
@@ -213,7 +217,7 @@ impl Inventory {
         context: &Context,
         object_name: &str,
         text: &[u8],
-        digests: &Digests<'_>,
+        value_index: &ValueIndex<'_>,
     ) -> Vec<&Secret> {
         let team = self.teams.owner(object_name);
         // Hash the bytes at each position of the text, and look the hash up among those of the secrets.
@@ -222,9 +226,9 @@ impl Inventory {
             if offset % BYTES_PER_TURN == 0 {
                 yield_now().await;
             }
-            let window_mark = (team, mark(window.try_into().unwrap_or_default(), digests.mark_key, MARK_BITS));
-            let first_match = digests.marks.partition_point(|(other, _)| *other < window_mark);
-            let matches = digests.marks[first_match..].iter().take_while(|(other, _)| *other == window_mark);
+            let window_hash = (team, mark(window.try_into().unwrap_or_default(), value_index.hash_key, MARK_BITS));
+            let first_match = value_index.piece_hashes.partition_point(|(other, _)| *other < window_hash);
+            let matches = value_index.piece_hashes[first_match..].iter().take_while(|(other, _)| *other == window_hash);
             candidates.extend(matches.take(SECRETS_MAX).map(|(_, id)| *id));
         }
 
@@ -247,7 +251,7 @@ impl Inventory {
     }
 }
 
-impl<'a> Digests<'a> {
+impl<'a> ValueIndex<'a> {
     /// Adds one to `readable_counts` for each former operator who was able to read the secret's current value.
     /// `past_accesses` describes those operators, in the same order.
     fn count_if_readable(&mut self, secret: &Secret, past_accesses: &[PastAccess<'_>]) {
@@ -262,15 +266,16 @@ impl<'a> Digests<'a> {
         }
     }
 
-    /// Decrypts the secret's current value, and adds a hash of each password or key in it to `marks`. If the secret
-    /// belongs to an environment, it is also added to `variables`. `team` is the team that owns the secret.
+    /// Decrypts the secret's current value, and adds a hash of each password or key in it to `piece_hashes`. If the
+    /// secret belongs to an environment, it is also added to `environment_secrets_by_value`. `team` is the team that
+    /// owns the secret.
     fn add_value(&mut self, context: &Context, secret: &'a Secret, team: Option<&'a str>) {
         let Some(value) = current_value(context, secret) else { return };
         let pieces = sensitive_pieces(secret, &value);
         for piece in &pieces {
-            // Only a few distinctive bytes of the piece, its window, are hashed.
-            let piece_mark = (team, mark(piece.window, self.mark_key, MARK_BITS));
-            self.marks.push((piece_mark, &secret.id));
+            // `mark` computes a short keyed hash. It covers only a few distinctive bytes of the piece, its window.
+            let piece_hash = (team, mark(piece.window, self.hash_key, MARK_BITS));
+            self.piece_hashes.push((piece_hash, &secret.id));
         }
 
         // It is fine for a value without a password in it, such as a port number, to be the same in all environments.
@@ -278,7 +283,7 @@ impl<'a> Digests<'a> {
         if is_environment_variable(secret) && !pieces.is_empty() {
             let master_key = context.keyring.master_key();
             let fingerprint = master_key.fingerprint(&context.config.cluster_id, "environments", &value);
-            self.variables.entry((team, fingerprint)).or_default().push(secret);
+            self.environment_secrets_by_value.entry((team, fingerprint)).or_default().push(secret);
         }
     }
 }

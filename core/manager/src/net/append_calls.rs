@@ -67,8 +67,8 @@ impl AppendCalls {
         Ok(response)
     }
 
-    /// Takes an idle call out of the pool. If there is none, the caller has to open a new call, and the `bool` says
-    /// whether that call may stay open for further messages.
+    /// Takes out of the pool a streaming gRPC call that is open and has no message in flight. If there is none, the
+    /// caller has to open a new call, and the `bool` says whether that call may stay open for further messages.
     fn take_idle_call(&self) -> (Option<AppendCall>, bool) {
         let mut idle = self.0.lock();
         idle.calls.retain(|call| !call.sender.is_closed());

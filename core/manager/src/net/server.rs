@@ -199,6 +199,8 @@ struct HandshakeThread {
 }
 
 impl HandshakeThread {
+    /// Starts the thread for TLS handshakes. In a simulation, which must have only one thread, or if starting it fails,
+    /// the handshakes run on the caller's runtime instead.
     fn start() -> Self {
         let is_simulated = Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread;
         let mut builder = Builder::new_multi_thread();
@@ -218,6 +220,7 @@ impl HandshakeThread {
 impl Drop for HandshakeThread {
     fn drop(&mut self) {
         if let Some(runtime) = self.runtime.take() {
+            // Simply dropping a runtime blocks, which is not allowed in async code.
             runtime.shutdown_background();
         }
     }
@@ -286,6 +289,7 @@ impl ConnectionAcceptor {
         };
 
         let is_node = certified.role.is_node();
+        // A worker with a new certificate may have just joined, so it is accepted even if the state does not list it.
         let is_certificate_new = self.clock.now_ms().saturating_sub(certificate.not_before_ms) < NEW_CERTIFICATE_MS;
         let (caller, accepted_as_manager) =
             identify_caller(&self.replica, certified, certificate.state_index, from).await;

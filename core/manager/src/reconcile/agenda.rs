@@ -32,8 +32,8 @@ impl Agenda {
             self.scope.services.extend(self.usage.services_to_move().cloned());
         }
 
-        // A new service of a stack holds back its replicas for a few seconds, until the stack's other services exist. A
-        // change to a service, a node or a team can end that wait early, so examine such services now.
+        // In a stack (a group of services that are deployed together), a new service holds back its replicas for a few
+        // seconds, until the others exist. A change to a service, a node or a team can end that wait early.
         if changes.touches(|key| matches!(key, ObjectKey::Service(_) | ObjectKey::Node(_) | ObjectKey::Teams)) {
             let due_soon = self.wakeups.due(now_ms.saturating_add(STACK_DEPLOY_MS));
             self.scope.services.extend(due_soon.filter(|id| may_await_stack(state, id, now_ms)).cloned());

@@ -42,7 +42,7 @@ impl Decision {
 
     /// Moves the time requested with [`Self::wake_at`] into `service_wakeups`, under `service`. A loop calls this after
     /// examining each service, so that the later round knows which service it was woken for.
-    pub(crate) fn assign_wakeup_to(&mut self, service: &ServiceId) {
+    pub(crate) fn assign_wakeup_to_service(&mut self, service: &ServiceId) {
         if let Some(at_ms) = self.wake_at_ms.take() {
             self.wake_service_at(service.clone(), at_ms);
         }

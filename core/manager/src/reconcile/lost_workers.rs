@@ -30,7 +30,7 @@ const REGISTRATION_TIMEOUT: Duration = Duration::from_secs(2);
 
 impl Liveness {
     /// When the worker counts as down, unless it sends a heartbeat before then.
-    fn down_at(&self, node: &NodeId, first_seen: &FirstSeen) -> Instant {
+    fn down_at(&self, node: &NodeId, first_seen: &WorkersFirstSeen) -> Instant {
         let Some(&last_heartbeat) = self.last_heartbeats.get(node) else {
             return self.waiting_since(node, first_seen) + self.period * FIRST_HEARTBEATS_MISSED_MAX;
         };
@@ -44,13 +44,13 @@ impl Liveness {
     }
 
     /// The time at which a worker is marked as unknown if it has still not connected to this leader.
-    fn unknown_at(&self, node: &NodeId, first_seen: &FirstSeen) -> Instant {
+    fn unknown_at(&self, node: &NodeId, first_seen: &WorkersFirstSeen) -> Instant {
         self.waiting_since(node, first_seen) + REGISTRATION_TIMEOUT
     }
 
     /// When this leader began to wait for the worker's first heartbeat. That is when the leader was elected, or when
     /// the worker joined the cluster if that was later.
-    fn waiting_since(&self, node: &NodeId, first_seen: &FirstSeen) -> Instant {
+    fn waiting_since(&self, node: &NodeId, first_seen: &WorkersFirstSeen) -> Instant {
         match first_seen.by_node.get(node) {
             Some(&seen_at) => seen_at.max(self.leading_since),
             None => self.leading_since,
@@ -58,7 +58,7 @@ impl Liveness {
     }
 
     /// The status message for a worker that is marked as down.
-    fn down_message(&self, node: &NodeId, first_seen: &FirstSeen) -> String {
+    fn down_message(&self, node: &NodeId, first_seen: &WorkersFirstSeen) -> String {
         if self.last_heartbeats.contains_key(node) {
             format!("heartbeat failure: {HEARTBEATS_MISSED_MAX} missed")
         } else if self.waiting_since(node, first_seen) > self.leading_since {
@@ -72,11 +72,11 @@ impl Liveness {
 /// When this leader first saw each worker in the state. A worker that joins late in a term gets as much time for its
 /// first heartbeat as the others had at the start of the term.
 #[derive(Debug, Default)]
-pub(crate) struct FirstSeen {
+pub(crate) struct WorkersFirstSeen {
     by_node: BTreeMap<NodeId, Instant>,
 }
 
-impl FirstSeen {
+impl WorkersFirstSeen {
     /// Records all current workers as first seen at `leading_since`.
     pub(crate) fn new(state: &State, leading_since: Instant) -> Self {
         let mut first_seen = Self::default();
@@ -107,7 +107,7 @@ fn ready_workers_without_session<'a>(state: &'a State, liveness: &Liveness) -> i
 
 /// Returns the commands that change the states of workers. A worker is marked as down once its heartbeats are overdue,
 /// and before that as unknown if it is slow to connect to this leader. It is ready again once its heartbeats arrive.
-pub(crate) fn decide(state: &State, liveness: &Liveness, first_seen: &FirstSeen, now: Instant) -> Vec<Command> {
+pub(crate) fn decide(state: &State, liveness: &Liveness, first_seen: &WorkersFirstSeen, now: Instant) -> Vec<Command> {
     let mut commands = Vec::new();
     for node in workers_not_down(state) {
         if liveness.down_at(&node.id, first_seen) <= now {
@@ -139,7 +139,7 @@ fn is_marked_as_not_reporting(node: &Node) -> bool {
 }
 
 /// The earliest time at which a worker counts as down or unknown, if no more heartbeats arrive.
-pub(crate) fn next_deadline(state: &State, liveness: &Liveness, first_seen: &FirstSeen) -> Option<Instant> {
+pub(crate) fn next_deadline(state: &State, liveness: &Liveness, first_seen: &WorkersFirstSeen) -> Option<Instant> {
     let down_times = workers_not_down(state).map(|node| liveness.down_at(&node.id, first_seen));
     let unknown_times =
         ready_workers_without_session(state, liveness).map(|node| liveness.unknown_at(&node.id, first_seen));
@@ -153,12 +153,12 @@ mod tests {
     use crate::reconcile::cluster_fixture::{TestCluster, node_id};
 
     fn decide(state: &State, liveness: &Liveness, now: Instant) -> Vec<Command> {
-        let seen = FirstSeen::new(state, liveness.leading_since);
+        let seen = WorkersFirstSeen::new(state, liveness.leading_since);
         super::decide(state, liveness, &seen, now)
     }
 
     fn next(state: &State, liveness: &Liveness) -> Option<Instant> {
-        let seen = FirstSeen::new(state, liveness.leading_since);
+        let seen = WorkersFirstSeen::new(state, liveness.leading_since);
         super::next_deadline(state, liveness, &seen)
     }
 
@@ -195,7 +195,7 @@ mod tests {
         let short = Duration::from_secs(1);
         let late_after = |period| {
             let liveness = sessions.liveness(period).expect("this manager leads");
-            liveness.down_at(&node, &FirstSeen::default()) - Instant::now()
+            liveness.down_at(&node, &WorkersFirstSeen::default()) - Instant::now()
         };
         assert_eq!(late_after(long), long * 3);
         tokio::time::advance(Duration::from_secs(4)).await;
@@ -251,7 +251,7 @@ mod tests {
     fn a_worker_that_joins_late_in_a_term_gets_as_long_for_its_first_heartbeat() {
         let start = Instant::now();
         let liveness = liveness(start, &[("w1", start + PERIOD * 100)]);
-        let mut seen = FirstSeen::new(&TestCluster::with_workers(1).state, start);
+        let mut seen = WorkersFirstSeen::new(&TestCluster::with_workers(1).state, start);
         let mut cluster = TestCluster::with_workers(2);
         cluster.node_state("w2", NodeState::Unknown);
         let joined = start + PERIOD * 99;

@@ -54,7 +54,7 @@ use std::cell::RefCell;
 use std::sync::Arc;
 use std::time::Duration;
 
-use lost_workers::FirstSeen;
+use lost_workers::WorkersFirstSeen;
 use tokio::sync::broadcast::Receiver;
 use tokio::time::Instant;
 use wardroom_keys::failpoint::is_planted;
@@ -155,7 +155,7 @@ struct Round {
 #[derive(Default)]
 struct Leader {
     agenda: Agenda,
-    first_seen: Option<FirstSeen>,
+    first_seen: Option<WorkersFirstSeen>,
     /// The earliest time at which a worker can miss its heartbeat deadline.
     next_heartbeat_check: Option<Instant>,
 }
@@ -203,7 +203,7 @@ impl Leader {
         let Some(mut liveness) = context.tables.sessions.liveness(period) else {
             return Vec::new();
         };
-        let first_seen = self.first_seen.get_or_insert_with(|| FirstSeen::new(state, liveness.leading_since));
+        let first_seen = self.first_seen.get_or_insert_with(|| WorkersFirstSeen::new(state, liveness.leading_since));
         if *context.consensus.timing.slow_motion().borrow() {
             // In a demo's slow motion, workers need longer to find a new leader, so start their deadlines later.
             liveness.leading_since += SLOW_MOTION_GRACE;
@@ -231,10 +231,10 @@ fn run_loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &
         &|| tasks::decide(state, scope, usage, now_ms, &mut **new_id.borrow_mut()),
         &|| rollout::decide(state, scope, usage, now_ms, &mut **new_id.borrow_mut()),
         &|| reaper::remove_one_off_services(state, scope),
-        &|| reaper::decide(state, scope),
-        &|| retention::decide(state, scope, now_ms),
-        &|| roots::decide(state, now_ms),
-        &|| runners::decide(state, now_ms),
+        &|| reaper::decide(state, scope),            // deletes ended tasks
+        &|| retention::decide(state, scope, now_ms), // destroys old secret versions
+        &|| roots::decide(state, now_ms),            // retires old root certificates
+        &|| runners::decide(state, now_ms),          // removes expired temporary workers
     ];
 
     let mut commands = Vec::new();

@@ -28,7 +28,7 @@ pub(crate) fn decide(
     let mut changes = TaskChanges::new(state, usage, now_ms, new_id);
     for service in scope.services.iter().filter_map(|id| state.services().get(id)) {
         changes.roll_out(&RolloutQueue::new(state, service, now_ms));
-        changes.decision.assign_wakeup_to(&service.id);
+        changes.decision.assign_wakeup_to_service(&service.id);
     }
     changes.into_decision()
 }
@@ -117,7 +117,7 @@ impl<'a> TaskChanges<'a, '_> {
         }
 
         let starts_first = order == RollOrder::StartFirst && task.status.state == TaskState::Running;
-        if starts_first && queue.has_all_values() && self.try_start_successor(queue, task) {
+        if starts_first && queue.all_secrets_have_values() && self.try_start_successor(queue, task) {
             return;
         }
         self.set_desired_state(task, TaskState::Shutdown);
@@ -147,8 +147,9 @@ impl<'a> TaskChanges<'a, '_> {
 
 /// Whether the rollout may change `task` now.
 ///
-/// Changing only its files is always allowed. Replacing it is not allowed for a one-off task. While the service's
-/// update is paused, a task is replaced only if it has or uses a secret version that was rolled back.
+/// Changing only its files is always allowed. A one-off task (a single run of a program) is never replaced. While the
+/// service's update is paused, a task is replaced only if a secret version that was rolled back is among its files, or
+/// is still used by its program.
 fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
     let may_be_replaced = if queue.service.spec.one_off {
         false
@@ -193,7 +194,7 @@ pub(crate) struct Rollout {
     ///
     /// This applies only to replaced tasks. If a file changes in a running task, that task is monitored before the next
     /// one gets the file.
-    overlaps_monitoring: bool,
+    moves_on_while_monitoring: bool,
     /// Whether this rollout takes the tasks back from a failed version of a secret to the previous version.
     reverts_failed_version: bool,
 }
@@ -209,7 +210,7 @@ impl Rollout {
                 started_at_ms: failed_at_ms,
                 // The previous version was healthy before, so it does not have to be monitored again.
                 monitor_ms: 0,
-                overlaps_monitoring: false,
+                moves_on_while_monitoring: false,
                 reverts_failed_version: true,
             };
         }
@@ -225,7 +226,7 @@ impl Rollout {
             settings,
             started_at_ms,
             monitor_ms: settings.monitor_ms,
-            overlaps_monitoring: update.is_some(),
+            moves_on_while_monitoring: update.is_some(),
             reverts_failed_version: false,
         }
     }
@@ -305,7 +306,7 @@ fn progress_of_changed_task<'a>(
     // `settled_at_ms` is 0 if nothing about the task has changed since the rollout started.
     let was_changed = settled_at_ms > 0;
     let is_replacement = task.created_at_ms >= rollout.started_at_ms;
-    let moves_on_early = rollout.overlaps_monitoring && is_replacement;
+    let moves_on_early = rollout.moves_on_while_monitoring && is_replacement;
     // The delay before the next replica is changed counts from `since_ms`. That is the end of the monitoring period, or
     // its start if the rollout does not wait for the end.
     let since_ms = match i64::try_from(rollout.monitor_ms) {

@@ -32,7 +32,7 @@ pub(crate) struct RolloutQueue<'a> {
     pub(crate) now_ms: i64,
     /// For each secret whose rotation has to wait at this service, the number of the previous version. New tasks get
     /// that version in the meantime.
-    held_versions: BTreeMap<&'a SecretId, u32>,
+    versions_while_held_back: BTreeMap<&'a SecretId, u32>,
     /// The secrets whose rotation is waiting, but whose previous version makes the service's tasks fail. As an
     /// exception, new tasks get the new version of these secrets, because the update would otherwise just fail again.
     secrets_with_failing_old_version: BTreeSet<&'a SecretId>,
@@ -47,7 +47,7 @@ impl<'a> RolloutQueue<'a> {
             state,
             service,
             now_ms,
-            held_versions: BTreeMap::new(),
+            versions_while_held_back: BTreeMap::new(),
             secrets_with_failing_old_version: BTreeSet::new(),
             wait_reasons: BTreeMap::new(),
         };
@@ -91,7 +91,7 @@ impl<'a> RolloutQueue<'a> {
         if let Some(from) = rotation.from
             && let Some(previous) = self.state.version_with_value(&rotation.secret, from)
         {
-            self.held_versions.insert(&rotation.secret, previous.number);
+            self.versions_while_held_back.insert(&rotation.secret, previous.number);
         }
         if let Some(reason) = reason {
             self.wait_reasons.insert(&rotation.id, reason);
@@ -184,10 +184,10 @@ impl<'a> RolloutQueue<'a> {
     }
 
     /// The version of the granted secret that a new task gets. That is normally the version that the grant refers to.
-    /// While the secret's rotation is waiting at this service, it is the previous version, unless that one makes the
-    /// service's tasks fail.
+    /// While the secret's rotation is paused or waits for another change of this service, it is the previous version,
+    /// unless that one makes the service's tasks fail.
     fn version_for_new_task(&self, grant: &Grant) -> Option<&'a Version> {
-        if let Some(number) = self.held_version(grant)
+        if let Some(number) = self.version_while_held_back(grant)
             && !self.secrets_with_failing_old_version.contains(&grant.secret)
             && let Some(previous) = self.state.version_with_value(&grant.secret, number)
         {
@@ -196,13 +196,15 @@ impl<'a> RolloutQueue<'a> {
         self.state.granted_version(grant)
     }
 
-    /// If the rotation of the granted secret is waiting at this service, returns the number of the previous version.
+    /// If the rotation of the granted secret is paused or waits for another change of this service, returns the number
+    /// of the version from before the rotation.
+    ///
     /// Returns `None` for a grant that is pinned to a version, because rotations do not affect it.
-    fn held_version(&self, grant: &Grant) -> Option<u32> {
+    fn version_while_held_back(&self, grant: &Grant) -> Option<u32> {
         if grant.pinned.is_some() {
             return None;
         }
-        self.held_versions.get(&grant.secret).copied()
+        self.versions_while_held_back.get(&grant.secret).copied()
     }
 
     /// The files that an existing task should have, even if it has to be replaced to get them.
@@ -215,12 +217,12 @@ impl<'a> RolloutQueue<'a> {
 
     /// Returns the version of the granted secret that `task` has now, if the task should keep it for the time being.
     ///
-    /// That is the case while the secret's rotation is waiting at this service. It is also the case if the secret has
-    /// no current version, because that was revoked during its rotation.
+    /// That is the case while the secret's rotation is paused, or waits for another change of this service. It is also
+    /// the case if the secret has no current version, because that was revoked during its rotation.
     fn version_to_keep(&self, task: &Task, grant: &Grant) -> Option<&'a Version> {
         let file = task.files.iter().find(|file| file.target == grant.target && file.secret == grant.secret)?;
         let has_no_current_version = grant.pinned.is_none() && self.state.granted_version(grant).is_none();
-        if !has_no_current_version && self.held_version(grant).is_none() {
+        if !has_no_current_version && self.version_while_held_back(grant).is_none() {
             return None;
         }
 
@@ -230,7 +232,7 @@ impl<'a> RolloutQueue<'a> {
     }
 
     /// Whether every secret that is granted to the service has a version to deliver.
-    pub(crate) fn has_all_values(&self) -> bool {
+    pub(crate) fn all_secrets_have_values(&self) -> bool {
         self.secret_without_value().is_none()
     }
 
@@ -248,7 +250,7 @@ impl<'a> RolloutQueue<'a> {
     /// The time by which the task's program must have read the new versions of its secret files. If it has not, the
     /// task is replaced. Returns `None` if no such read is outstanding. Secrets whose rotation is waiting do not count.
     pub(crate) fn read_deadline_ms(&self, task: &Task) -> Option<i64> {
-        let files = task.files.iter().filter(|file| !self.held_versions.contains_key(&file.secret));
+        let files = task.files.iter().filter(|file| !self.versions_while_held_back.contains_key(&file.secret));
         files.filter_map(|file| replace_at_ms(self.state, self.service, task, file)).min()
     }
 
@@ -284,8 +286,9 @@ impl<'a> RolloutQueue<'a> {
             if restarts_on_change(desired) && !task.files.contains(desired) {
                 return true;
             }
-            let is_held_by_template = self.file_until_restart(task, desired.clone()).as_ref() != Some(desired);
-            if is_held_by_template {
+            // A template that includes the file's value may have `on-change=restart` too.
+            let template_needs_restart = self.file_until_restart(task, desired.clone()).as_ref() != Some(desired);
+            if template_needs_restart {
                 return true;
             }
         }
@@ -361,6 +364,7 @@ impl<'a> RolloutQueue<'a> {
     pub(crate) fn files_after_immediate_changes(&self, task: &Task) -> Vec<SecretFile> {
         let mut files = self.files_without_restart(task);
         if task.node.is_none() {
+            // The task is not running yet, so no change can make it fail.
             return files;
         }
         for file in &mut files {

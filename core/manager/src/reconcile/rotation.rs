@@ -76,7 +76,7 @@ fn count_progress(
             // that the Swarm has it. So count it only once it has settled.
             counts.verified = counts.settled;
         }
-        decision.assign_wakeup_to(&queue.service.id);
+        decision.assign_wakeup_to_service(&queue.service.id);
     }
     progress
 }
@@ -99,7 +99,7 @@ fn next_forward_phase(
 
     let mut is_rolling = false;
     let mut is_verifying = false;
-    let mut continued_failure = None;
+    let mut preexisting_failure = None;
     for (queue, counts) in queues.iter().zip(progress) {
         let has_switched = all_tasks_switched(queue, rotation) && all_slots_filled(queue, rotation);
         if has_switched && counts.verified == counts.tasks && counts.settled == counts.tasks {
@@ -107,8 +107,8 @@ fn next_forward_phase(
         }
         // This service has not finished. A service that has been failing since before the rotation may never finish.
         // So the rotation does not wait for such a service, and fails once the other services are done.
-        match find_continued_failure(queue, rotation) {
-            Some(failure) => continued_failure = Some(failure),
+        match find_preexisting_failure(queue, rotation) {
+            Some(failure) => preexisting_failure = Some(failure),
             None if has_switched => is_verifying = true,
             None => is_rolling = true,
         }
@@ -119,7 +119,7 @@ fn next_forward_phase(
         (RotationPhase::Rolling, reason.unwrap_or_default())
     } else if is_verifying {
         (RotationPhase::Verifying, String::new())
-    } else if let Some(failure) = continued_failure {
+    } else if let Some(failure) = preexisting_failure {
         (RotationPhase::Failed, failure)
     } else {
         (RotationPhase::Done, String::new())
@@ -143,6 +143,7 @@ fn explain_wait(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String>
 /// Returns a message if the service syncs a Docker Swarm that has not finished switching to the new version.
 fn explain_wait_for_swarm(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
     let spec = &queue.service.spec;
+    // For a service that syncs a Swarm, `all_slots_filled` says whether the Swarm has the new version.
     if !spec.run.executor.is_swarm() || all_slots_filled(queue, rotation) {
         return None;
     }
@@ -217,6 +218,7 @@ fn may_use_old_version(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotatio
 /// workers have erased the failed version, and every task has verified the previous one.
 fn next_rollback_phase(state: &State, rotation: &Rotation, queues: &[RolloutQueue<'_>]) -> (RotationPhase, String) {
     let current_version = state.secrets().get(&rotation.secret).and_then(|secret| secret.current);
+    // A rollback makes the previous version current again. If it is not, there is nothing to go back to.
     let previous_version = match rotation.from {
         Some(version) if current_version == Some(version) => version,
         _ => {
@@ -249,7 +251,7 @@ fn next_rollback_phase(state: &State, rotation: &Rotation, queues: &[RolloutQueu
 fn has_rolled_back(queue: &RolloutQueue<'_>, rollback: &Rotation) -> bool {
     // Wait until every replica has a task again. The exception is a service that was already failing before the
     // rotation, which may never get there.
-    if !all_slots_filled(queue, rollback) && find_continued_failure(queue, rollback).is_none() {
+    if !all_slots_filled(queue, rollback) && find_preexisting_failure(queue, rollback).is_none() {
         return false;
     }
     // Until its reload hook has finished, a program may still use the failed version.
@@ -311,7 +313,7 @@ fn find_new_failure(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<Str
     queue.tasks().find_map(|task| {
         let is_new_failure =
             failed_with_new_version(queue, task, rotation) && !queue.was_slot_failing(task, rotation.started_at_ms);
-        if is_new_failure || first_reload_failed(queue, task, rotation) {
+        if is_new_failure || reload_hook_failed_in_new_task(queue, task, rotation) {
             return Some(format!("failure of task {}: {}", task.name, error_or_message(task)));
         }
         delivery_failure(queue.state, task, rotation)
@@ -323,7 +325,7 @@ fn find_new_failure(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<Str
 ///
 /// Tasks that were rejected before they could start count too, because the rotation would otherwise wait for those
 /// replicas forever.
-fn find_continued_failure(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
+fn find_preexisting_failure(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String> {
     let mut new_tasks = queue.tasks().filter(|task| task.created_at_ms > rotation.started_at_ms);
     let task = new_tasks.find(|task| {
         let is_rejected = task.status.state == TaskState::Rejected && has_new_version(task, rotation);
@@ -352,7 +354,7 @@ fn failed_with_new_version(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rot
 ///
 /// This needs a separate check. A failed hook is usually reported for the file that changed, but no file of a new task
 /// has changed, so the worker reports it only as the task's error.
-fn first_reload_failed(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
+fn reload_hook_failed_in_new_task(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
     let has_hook = queue.service.spec.run.reload.is_some();
     let is_new = task.created_at_ms >= rotation.started_at_ms && !was_created_by_update(queue, task);
     let runs_with_error = is_running_idle(task) && !task.status.error.is_empty();

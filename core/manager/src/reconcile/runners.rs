@@ -30,6 +30,7 @@ const HEARTBEATS_ERASING_MAX: u64 = 60;
 pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for node in state.runner_nodes() {
+        // The state lists each value that was rendered into a file as a copy, until `CloseCopies` says that it is gone.
         let copies: Vec<FileRecordKey> =
             state.tasks_on(&node.id).flat_map(|task| overwritten_copies(state, task)).collect();
         if !copies.is_empty() {

@@ -37,6 +37,7 @@ fn is_only_syncing_rotations(state: &State, task: &Task) -> bool {
     is_running(task) && syncing.keys().all(|secret| state.running_rotation(secret).is_some())
 }
 
+/// Whether the task copies secrets into a Docker Swarm, and has reported that it could not do so with `file`.
 fn is_refused_by_swarm(state: &State, task: &Task, file: &SecretFile) -> bool {
     let mut file_records = state.file_records_of_task(&task.id);
     state.syncs_swarm(task)
@@ -85,6 +86,7 @@ pub(crate) fn needs_monitoring(state: &State, service: &Service, task: &Task, fi
         return true;
     }
     // A template that includes the value changes with the file, so its `on-change` setting counts too.
+    // `Swap` and `Auto` replace the file without restarting or signalling the program at that moment.
     let copies = state.with_insertions(task, file);
     copies.iter().any(|copy| !matches!(copy.on_change, OnChange::Swap | OnChange::Auto))
 }
@@ -114,7 +116,7 @@ impl RolloutQueue<'_> {
     /// Returns 0 if that has not happened since `started_at_ms`, or if the service runs no program. Every file counts
     /// here, because the program may read any of them again and crash.
     pub(crate) fn files_monitored_until_ms(&self, task: &Task, started_at_ms: i64, monitor_ms: u64) -> i64 {
-        if self.has_no_program() {
+        if self.only_writes_files() {
             return 0;
         }
         let file_records = self.state.file_records_of_task(&task.id);
@@ -135,7 +137,7 @@ impl RolloutQueue<'_> {
         if task.status.state != TaskState::Running || !state.has_verified_rotation(service, task, rotation) {
             return None;
         }
-        if self.has_no_program() || state.syncs_swarm(task) {
+        if self.only_writes_files() || state.syncs_swarm(task) {
             // Here the worker watches the secret's users itself: the program of `wardroom run`, or the services of the
             // Docker Swarm. So the leader adds no monitoring period. `Some(0)` means that the task has already settled.
             return if has_applied_secret(state, task, &rotation.secret) { Some(0) } else { None };
@@ -171,7 +173,7 @@ impl RolloutQueue<'_> {
     }
 
     /// Whether the service only writes files and has no reload hook, so that the leader has no program to monitor.
-    fn has_no_program(&self) -> bool {
+    fn only_writes_files(&self) -> bool {
         let run = &self.service.spec.run;
         run.executor == Executor::Files && run.reload.is_none()
     }

@@ -47,7 +47,7 @@ pub(crate) fn decide(
             Mode::Global => changes.reconcile_global(&queue),
         }
         changes.update_files_of_unreachable_tasks(&queue);
-        changes.decision.assign_wakeup_to(id);
+        changes.decision.assign_wakeup_to_service(id);
     }
     changes.into_decision()
 }
@@ -87,6 +87,7 @@ impl<'a> TaskChanges<'a, '_> {
     /// Does nothing if the task was already told so, if it has ended, or if its worker is unreachable and could not
     /// stop it.
     fn stop_task(&mut self, task: &Task, desired: TaskState) {
+        // Task states are ordered by lifecycle, so `Remove` may follow `Shutdown`, but not the other way round.
         if task.desired < desired && !task.status.state.is_final() && !self.state.is_unreachable(task) {
             self.set_desired_state(task, desired);
         }
@@ -114,8 +115,8 @@ impl<'a> TaskChanges<'a, '_> {
             } else if number > 1
                 && let Some(until_ms) = stack_wait_ends_ms
             {
-                // A new service gets only its first replica until the rest of its stack has been created. The other
-                // replicas can then be placed where they share a network with those services.
+                // The service belongs to a stack, a group of services that are deployed together. It gets only its
+                // first replica until the others exist, so that the rest can be placed on a node with their network.
                 self.decision.wake_at(until_ms);
             } else if self.may_start_task(queue, &slot) {
                 self.fill_slot(queue, number, &slot);
@@ -186,7 +187,7 @@ impl<'a> TaskChanges<'a, '_> {
 
     /// Chooses a node for a task. Returns `None` if no node is suitable, or if one of the task's secrets has no value.
     pub(super) fn choose_node(&mut self, queue: &RolloutQueue<'a>) -> Option<NodeId> {
-        if queue.has_all_values() { self.placement.place_task(queue.service) } else { None }
+        if queue.all_secrets_have_values() { self.placement.place_task(queue.service) } else { None }
     }
 
     /// Assigns a task without a node to a node, or records why that is not possible.
@@ -239,11 +240,11 @@ impl<'a> TaskChanges<'a, '_> {
         }
 
         // A global task gets its node at once, so create none while a granted secret has no version to deliver.
-        let has_all_values = queue.has_all_values();
+        let all_secrets_have_values = queue.all_secrets_have_values();
         for node in suitable_nodes(self.state, service) {
             let slot = SlotStatus::new(self.state, tasks_by_node.get(node).cloned().unwrap_or_default());
             let occupant = self.stop_surplus_tasks(queue, &slot);
-            if occupant.is_none() && self.may_start_task(queue, &slot) && has_all_values {
+            if occupant.is_none() && self.may_start_task(queue, &slot) && all_secrets_have_values {
                 self.start_next_task(queue, GLOBAL_SLOT, Some(node.clone()), &slot);
             }
         }

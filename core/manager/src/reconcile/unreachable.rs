@@ -28,7 +28,10 @@ impl<'a> TaskChanges<'a, '_> {
     pub(super) fn orphan_unreachable_tasks(&mut self, service: &ServiceId) -> bool {
         let state = self.state;
         let mut has_orphaned = false;
-        for task in state.tasks_of(service).filter(|task| state.is_unreachable(task) && !should_keep(state, task)) {
+        for task in state
+            .tasks_of(service)
+            .filter(|task| state.is_unreachable(task) && !should_keep_until_node_returns(state, task))
+        {
             let message = match node_of(state, task) {
                 Some(node) => format!("node {} is down", node.hostname),
                 None => "its node was removed".to_owned(),
@@ -79,7 +82,7 @@ fn node_of<'a>(state: &'a State, task: &Task) -> Option<&'a Node> {
 
 /// Whether a task on a node that is down should be kept. It should if it had started, if its node may return, and if it
 /// would still be wanted then. No task is kept while the cluster's format is too old for that.
-fn should_keep(state: &State, task: &Task) -> bool {
+fn should_keep_until_node_returns(state: &State, task: &Task) -> bool {
     let Some(node) = node_of(state, task) else { return false };
     let Some(service) = state.services().get(&task.service) else { return false };
 

@@ -23,7 +23,7 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
         if let Some((next_state, message)) = next_update_state(&queue, status, &mut decision) {
             decision.commands.push(Command::AdvanceUpdate { service: service.id.clone(), state: next_state, message });
         }
-        decision.assign_wakeup_to(&service.id);
+        decision.assign_wakeup_to_service(&service.id);
     }
     decision
 }
@@ -188,7 +188,11 @@ fn is_update_failure(queue: &RolloutQueue<'_>, status: &UpdateStatus, settings: 
 fn has_failed_delivery(queue: &RolloutQueue<'_>, status: &UpdateStatus, task: &Task) -> bool {
     queue.state.file_records_of_task(&task.id).any(|(key, record)| {
         let has_failed = record.state == FileRecordState::Failed && record.since_ms >= status.started_at_ms;
-        has_failed && task.files.iter().any(|file| key.matches_file(file) && !is_expected_failure(queue, task, file))
+        has_failed
+            && task
+                .files
+                .iter()
+                .any(|file| key.matches_file(file) && !is_failure_unrelated_to_update(queue, task, file))
     })
 }
 
@@ -197,7 +201,7 @@ fn has_failed_delivery(queue: &RolloutQueue<'_>, status: &UpdateStatus, task: &T
 ///
 /// - A template that refers to a value that is gone. Rolling back would give the removed secret back to the service.
 /// - A file that a Docker Swarm refuses. The Swarm would refuse it again after a rollback.
-fn is_expected_failure(queue: &RolloutQueue<'_>, task: &Task, file: &SecretFile) -> bool {
+fn is_failure_unrelated_to_update(queue: &RolloutQueue<'_>, task: &Task, file: &SecretFile) -> bool {
     let was_granted = queue.service.previous.as_ref().is_some_and(|previous| is_granted(previous, file));
     was_granted && (queue.state.is_failed_template(task, file) || queue.state.syncs_swarm(task))
 }

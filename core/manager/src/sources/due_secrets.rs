@@ -21,8 +21,9 @@ pub(crate) type LastRequests = BTreeMap<SecretId, i64>;
 /// revoked secret is never due, because an operator has to rotate it.
 pub(crate) fn due_at(state: &State, secret: &Secret, last_requests: &LastRequests, now_ms: i64) -> Option<i64> {
     let schedule = secret.schedule.as_deref()?;
-    let waits_for_old_cluster = state.schedule_suspended_since_ms(schedule).is_some();
-    if waits_for_old_cluster || state.running_rotation(&secret.id).is_some() {
+    // A cluster that was restored from a backup suspends some schedules, until the original is confirmed to be gone.
+    let is_suspended = state.schedule_suspended_since_ms(schedule).is_some();
+    if is_suspended || state.running_rotation(&secret.id).is_some() {
         return None;
     }
 

@@ -164,8 +164,10 @@ struct UntrackedAccounts {
 }
 
 impl UntrackedAccounts {
-    /// Returns `None` unless the secret comes from a database role, and its current version is not tracked yet. The
-    /// previous version is included only if no version of the secret is tracked as an account.
+    /// Finds the versions for which the state does not record yet which database account they log in with.
+    ///
+    /// That is the current version, plus the previous one if the secret has no such record at all. Returns `None` if
+    /// the current version has its record, or if the secret does not come from a database.
     fn find(state: &State, secret: &Secret) -> Option<Self> {
         let current = untracked_account(state, secret)?.clone();
         let from = issuing_path(secret)?.to_owned();
@@ -297,6 +299,7 @@ pub(super) fn identify_account(context: &Context, from: &str, value: &SecretByte
     let source = SourcePath::resolve(context, from).ok()?;
     let name = context.hooks.account_in(&source.definition, source.path, value)?;
     let role_accounts = context.hooks.accounts(&source.definition, source.path)?;
+    // A role has two accounts. `names` gets the one that the value logs in with, and `others` the remaining one.
     let (names, others) = role_accounts.into_iter().partition(|account| *account == name);
     Some(Identity::Account { from: from.to_owned(), names, others })
 }

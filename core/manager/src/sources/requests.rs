@@ -110,7 +110,7 @@ pub(super) fn source_name(from: &str) -> &str {
 ///
 /// Changes to external systems have to wait after such a recovery, but in this short window the state does not say so
 /// yet.
-pub(crate) fn has_unrecorded_recovery(context: &Context) -> bool {
+pub(crate) fn is_new_cluster_uncommitted(context: &Context) -> bool {
     context.new_cluster_marker.is_set()
         && context.replica.read(|state| state.managers().any(|node| node.id.as_str() != context.config.node_id))
 }
@@ -121,7 +121,7 @@ pub(crate) fn check_may_change_credentials(context: &Context, from: &str) -> Res
     // `schedule_suspended_since_ms` takes a schedule and not a source, so make up a schedule for this source. The
     // interval of 0 marks a source that creates credentials.
     let schedule = Schedule::Follow { from: from.to_owned(), every_ms: 0 };
-    let must_wait = has_unrecorded_recovery(context)
+    let must_wait = is_new_cluster_uncommitted(context)
         || context.replica.read(|state| state.schedule_suspended_since_ms(&schedule)).is_some();
     if !must_wait {
         return Ok(());

@@ -78,7 +78,7 @@ enum Job {
     /// Gets a new value, and proposes its rotation.
     Rotate(SecretId),
     /// Records which database account or key each existing version of the secret is, so that it can be withdrawn later.
-    Track(SecretId),
+    RecordCredentials(SecretId),
     /// Records what still uses an old database account or key, so that operators can see why it is not withdrawn yet.
     RecordUses(CredentialKey, Vec<Use>),
     /// Disables an old database account, or revokes an old key, that nothing uses any more.
@@ -88,7 +88,7 @@ enum Job {
 impl Job {
     fn secret(&self) -> &SecretId {
         match self {
-            Self::Rotate(secret) | Self::Track(secret) => secret,
+            Self::Rotate(secret) | Self::RecordCredentials(secret) => secret,
             Self::RecordUses(key, _) | Self::Withdraw(key) => &key.secret,
         }
     }
@@ -97,7 +97,7 @@ impl Job {
     async fn run(&self, context: &Context) -> bool {
         match self {
             Self::Rotate(secret) => rotate(context, secret).await,
-            Self::Track(secret) => {
+            Self::RecordCredentials(secret) => {
                 let commands = identities::track_stored_versions(context, secret);
                 if commands.is_empty() {
                     return true;
@@ -121,7 +121,7 @@ impl Job {
                 Some(Schedule::Generate(_)) | None => String::new(),
             },
             Self::Withdraw(key) => withdrawals::provider(state, key),
-            Self::Track(_) | Self::RecordUses(..) => String::new(),
+            Self::RecordCredentials(_) | Self::RecordUses(..) => String::new(),
         }
     }
 }
@@ -132,7 +132,7 @@ struct Scheduler {
     /// When each secret is due for a new value.
     rotation_times: Timetable<SecretId>,
     /// The secrets that have versions which still need to be recorded as a database account or a key.
-    untracked: BTreeSet<SecretId>,
+    with_untracked_versions: BTreeSet<SecretId>,
     /// The secrets with old accounts or keys that are not withdrawn yet. Every round examines all of them, because
     /// there are few, and almost any change may end the last use of one.
     with_old_credentials: BTreeSet<SecretId>,
@@ -165,7 +165,7 @@ impl Scheduler {
             let due_at_ms = secret.and_then(|secret| due_at(state, secret, &self.last_requests, now_ms));
             self.rotation_times.set(id, due_at_ms);
             if secret.is_some_and(|secret| identities::has_untracked_versions(state, secret)) {
-                self.untracked.insert(id.clone());
+                self.with_untracked_versions.insert(id.clone());
             }
             if state.old_credentials(id).next().is_some() {
                 self.with_old_credentials.insert(id.clone());
@@ -176,7 +176,7 @@ impl Scheduler {
 
     /// Lists the jobs that are due at `now_ms`, and finds out when the next one will be.
     fn plan_round(&self, state: &State, now_ms: i64) -> Round {
-        let mut jobs: Vec<Job> = self.untracked.iter().cloned().map(Job::Track).collect();
+        let mut jobs: Vec<Job> = self.with_untracked_versions.iter().cloned().map(Job::RecordCredentials).collect();
         let mut wake_at_ms = self.rotation_times.next_after_ms(now_ms);
         for id in &self.with_old_credentials {
             match withdrawals::next_step(state, id, now_ms) {
@@ -202,8 +202,8 @@ impl Scheduler {
             Job::Rotate(secret) => {
                 self.last_requests.insert(secret.clone(), now_ms);
             }
-            Job::Track(secret) => {
-                self.untracked.remove(secret);
+            Job::RecordCredentials(secret) => {
+                self.with_untracked_versions.remove(secret);
             }
             Job::RecordUses(..) | Job::Withdraw(_) => {}
         }
@@ -232,7 +232,7 @@ async fn run_jobs(context: &Context) {
     let mut busy_secrets: BTreeMap<SecretId, String> = BTreeMap::new();
 
     loop {
-        if requests::has_unrecorded_recovery(context) {
+        if requests::is_new_cluster_uncommitted(context) {
             // This manager has just been restored or forced into a new cluster. Start no job until that is recorded in
             // the cluster state, which then says which jobs must wait. Afterwards examine every secret.
             if !Changes::default().wait_for_any(&mut applied).await {
@@ -267,9 +267,9 @@ async fn run_jobs(context: &Context) {
             Some((is_recorded, job)) = running_jobs.next() => {
                 busy_secrets.remove(job.secret());
                 // Examine the secret again even if the state has not changed, because another job may have been waiting
-                // for this one. Skip that after a successful `Track` job: for a value that turns out to be no
-                // credential, the job would be planned again forever.
-                if !is_recorded || !matches!(job, Job::Track(_)) {
+                // for this one. Skip that after a successful `RecordCredentials` job: for a value that turns out to be
+                // no credential, the job would be planned again forever.
+                if !is_recorded || !matches!(job, Job::RecordCredentials(_)) {
                     changes.keys.insert(ObjectKey::Secret(job.secret().clone()));
                 }
                 if !is_recorded {
@@ -484,6 +484,7 @@ pub(crate) fn rotation_commands(
     cause: RotationCause,
 ) -> Vec<Command> {
     let is_generated = matches!(secret.schedule.as_deref(), Some(Schedule::Generate(_)));
+    // `Manual` stands for every value that wardroom has not generated itself, including those of hooks and sources.
     let origin = if is_generated { ValueOrigin::Generated } else { ValueOrigin::Manual };
     let version = secret_values::encrypt(context, &secret.id, &reply.value, origin);
     // An expiry date that fails its check is left out, and does not prevent the rotation.
@@ -530,7 +531,7 @@ mod tests {
         let secret = SecretId::new("db");
         cluster.secret("db");
         cluster.apply(Command::Retire { secret: secret.clone(), change: RetireChange::SetHook(Some("drop".into())) });
-        assert!(matches!(jobs_of_new_leader(&cluster)[..], [Job::Track(_)]));
+        assert!(matches!(jobs_of_new_leader(&cluster)[..], [Job::RecordCredentials(_)]));
 
         let (version, identity) = (VersionId::new("db-version-1"), Identity::Key([1; 32]));
         cluster.apply(Command::Credential(CredentialChange::Track { secret: secret.clone(), version, identity }));

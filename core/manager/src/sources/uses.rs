@@ -37,7 +37,8 @@ const RECORDED_USES_MAX: usize = 5;
 /// Several versions of a secret can hold the same account or key, so the uses of all those versions count.
 pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64) -> Vec<Use> {
     // After a restore from a backup, the original cluster may still be running and use any credential.
-    if state.outside_held_since_ms().is_some() {
+    let is_restored_cluster = state.outside_held_since_ms().is_some();
+    if is_restored_cluster {
         return vec![Use::OldCluster];
     }
     let (Some(secret), Some(credential)) = (state.secrets().get(&key.secret), state.credential(key)) else {
@@ -146,7 +147,8 @@ fn grace_ends_ms(state: &State, id: &SecretId) -> i64 {
 }
 
 /// Lists the services, tasks, programs and other places that may still hold this version of the secret. Unlike
-/// `uses_of_version`, it does not count a rotation that could go back to the version.
+/// `uses_of_version`, it does not count a rotation that could go back to the version. `kind` says whether the value is
+/// a database account or a key.
 pub(crate) fn holders_of_version(state: &State, id: &SecretId, version: u32, kind: Kind, now_ms: i64) -> BTreeSet<Use> {
     let mut uses = BTreeSet::new();
     for service in state.services_with(id) {
@@ -165,6 +167,7 @@ pub(crate) fn holders_of_version(state: &State, id: &SecretId, version: u32, kin
     }
 
     for (key, record) in state.file_records_of_version(id, version) {
+        // An unconfirmed copy is one that no worker controls, such as a rendered file or a Docker Swarm's secret.
         if let Some(copy) = state.unconfirmed_copy(key) {
             uses.extend(uses_of_unconfirmed_copy(copy));
         } else if let Some(task) = state.tasks().get(&key.task)
@@ -230,7 +233,7 @@ fn use_of_file(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
 fn use_in_memory(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
     let TaskFile { state, task, key, .. } = *file;
     let spec = state.services().get(&task.service).map(|service| &service.spec);
-    // The uses in a Docker Swarm are tracked as unconfirmed copies, and a systemd unit was stopped before the erasure.
+    // A Docker Swarm's uses are reported separately, and a systemd unit was stopped before its file was erased.
     if state.syncs_swarm(task) || spec.is_some_and(restarts_systemd_unit) {
         return None;
     }

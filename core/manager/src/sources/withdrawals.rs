@@ -34,8 +34,8 @@ pub(super) enum NextStep {
 
 /// Examines the secret's old credentials, newest first, and returns the first step that is due.
 pub(super) fn next_step(state: &State, id: &SecretId, now_ms: i64) -> NextStep {
-    // First wait until every version is recorded as a key. An unrecorded version could hold the same key as the one
-    // that is about to be revoked, and still be in use.
+    // First wait until the state records, for every version, which provider's key (such as an API key) it holds. A
+    // version without that record could hold the key that is about to be revoked, and still be in use.
     if state.secrets().get(id).is_some_and(|secret| identities::untracked_keys(state, secret).next().is_some()) {
         return NextStep::Idle(None);
     }
@@ -67,10 +67,10 @@ pub(super) fn next_step(state: &State, id: &SecretId, now_ms: i64) -> NextStep {
 }
 
 /// Returns when the withdrawal of a credential may be tried again after a failure. `None` means right away, for example
-/// because there was no failure.
+/// because there was no failure, or because the pause after it no longer applies.
 fn retry_at_ms(state: &State, credential: &Credential) -> Option<i64> {
     let failure = credential.failure.as_ref()?;
-    let was_interrupted = credential.is_running;
+    let was_interrupted = credential.is_running; // an attempt has begun, and its result was never recorded
     let was_in_use_until_now = !credential.uses.is_empty();
     let time_was_set_back = failure.last_at_ms > state.at_ms();
     if was_interrupted || was_in_use_until_now || time_was_set_back { None } else { credential.retry_at_ms() }
@@ -251,7 +251,8 @@ fn newest_open_credential(state: &State, id: &SecretId, version: Option<u32>) ->
 pub(super) fn is_imminent(state: &State, id: &SecretId) -> bool {
     state.old_credentials(id).any(|(_, credential)| {
         let only_waits_for_rotation = credential.uses == [Use::Rotation];
-        credential.works() && credential.failure.is_none() && (only_waits_for_rotation || credential.is_running)
+        let is_being_withdrawn = credential.is_running;
+        credential.works() && credential.failure.is_none() && (only_waits_for_rotation || is_being_withdrawn)
     })
 }
 

@@ -103,7 +103,8 @@ impl Scope {
         // source. So a change to a source can affect every scheduled secret. Sources are stored as secrets, and a
         // secret that no longer exists may have been one.
         let may_be_source = state.secrets().get(id).is_none_or(|secret| secret.name.starts_with(SOURCE_PREFIX));
-        if may_be_source && state.outside_held_since_ms().is_some() {
+        let is_restored_cluster = state.outside_held_since_ms().is_some();
+        if may_be_source && is_restored_cluster {
             self.add_scheduled_secrets(state);
         }
     }

@@ -68,7 +68,7 @@ async fn pause_while_without_quorum(consensus: &Consensus, channels: &ChannelPoo
         let election_timeout = Duration::from_millis(consensus.timing.current().election_min_ms);
         sleep(confirmation_time_left(consensus).unwrap_or(election_timeout)).await;
 
-        if confirmation_time_left(consensus).is_some() || should_send_heartbeats(consensus, channels).await {
+        if confirmation_time_left(consensus).is_some() || probe_finds_quorum_or_later_vote(consensus, channels).await {
             consensus.replication_pause.turn_off();
         } else {
             consensus.replication_pause.turn_on();
@@ -85,7 +85,7 @@ fn confirmation_time_left(consensus: &Consensus) -> Option<Duration> {
 ///
 /// Returns `true` if a quorum answers. Also returns `true` if any voter has moved on to a later leader or term. Raft
 /// learns of that, and steps down, only through the answer to a heartbeat.
-async fn should_send_heartbeats(consensus: &Consensus, channels: &ChannelPool) -> bool {
+async fn probe_finds_quorum_or_later_vote(consensus: &Consensus, channels: &ChannelPool) -> bool {
     let own_vote = consensus.raft.server_metrics().borrow().vote;
     let time_limit = 2 * Duration::from_millis(consensus.timing.current().election_max_ms);
     let mut has_seen_later_vote = false;

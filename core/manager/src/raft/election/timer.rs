@@ -158,13 +158,13 @@ pub(crate) fn decide_pre_vote(
 /// Returns how much longer this manager waits for its leader or candidate before it tries to start an election.
 ///
 /// The other voters refuse pre-votes for the longest election timeout after their last heartbeat. They may have
-/// received that heartbeat up to `contact_skew` later than this manager, so that is added to the wait. `jitter` is a
-/// random number from 0 to 1, which keeps two managers from starting elections at the same time.
+/// received that heartbeat up to `heartbeat_arrival_skew` later than this manager, so that is added to the wait.
+/// `jitter` is a random number from 0 to 1, which keeps two managers from starting elections at the same time.
 fn time_until_election(
     contact: &Contact,
     is_only_voter: bool,
     timing: Timing,
-    contact_skew: Duration,
+    heartbeat_arrival_skew: Duration,
     jitter: f64,
 ) -> Duration {
     if is_only_voter && !contact.is_candidate {
@@ -173,7 +173,7 @@ fn time_until_election(
     }
     let min_timeout = Duration::from_millis(timing.election_min_ms);
     let max_timeout = Duration::from_millis(timing.election_max_ms);
-    let fixed_wait = if contact.is_with_leader() { max_timeout + contact_skew } else { min_timeout };
+    let fixed_wait = if contact.is_with_leader() { max_timeout + heartbeat_arrival_skew } else { min_timeout };
     let random_wait = max_timeout.saturating_sub(min_timeout).mul_f64(jitter);
     (fixed_wait + random_wait).saturating_sub(contact.heard_ago)
 }
@@ -240,13 +240,14 @@ pub(crate) async fn run(
         let Ok(contact) = consensus.last_contact().await else { return };
         let timing = consensus.timing.current();
         let min_timeout = Duration::from_millis(timing.election_min_ms);
-        let contact_skew = consensus.timing.contact_skew();
+        let heartbeat_arrival_skew = consensus.timing.heartbeat_arrival_skew();
         if contact.is_with_leader() && contact.vote.leader_id.node_id == consensus.own_raft_id() {
             // This manager has just been elected, but Raft's metrics do not show that yet.
             sleep(min_timeout).await;
             continue;
         }
-        let wait = time_until_election(&contact, consensus.status().is_only_voter(), timing, contact_skew, jitter);
+        let wait =
+            time_until_election(&contact, consensus.status().is_only_voter(), timing, heartbeat_arrival_skew, jitter);
         if !wait.is_zero() {
             consensus.elections.clear_lost_leader();
             failed_pre_votes = 0;
@@ -278,7 +279,7 @@ pub(crate) async fn run(
             PreVoteResult::NoQuorum => consensus.elections.set_lost_leader(Some(contact.vote)),
         }
         failed_pre_votes = PAUSE_FACTOR_MAX.min(failed_pre_votes + 1);
-        let initial_pause = contact_skew.mul_f64(1.0 + jitter);
+        let initial_pause = heartbeat_arrival_skew.mul_f64(1.0 + jitter);
         sleep(initial_pause * failed_pre_votes).await;
     }
 }
@@ -477,15 +478,19 @@ mod tests {
 
     #[test]
     fn an_election_begins_after_the_lease_and_a_random_pause() {
-        let contact_skew = Duration::from_millis(TIMING.election_min_ms);
-        let left =
-            |contact: Contact, jitter| time_until_election(&contact, false, TIMING, contact_skew, jitter).as_millis();
+        let heartbeat_arrival_skew = Duration::from_millis(TIMING.election_min_ms);
+        let left = |contact: Contact, jitter| {
+            time_until_election(&contact, false, TIMING, heartbeat_arrival_skew, jitter).as_millis()
+        };
         let led = |ago| contact(Vote::new_committed(3, 1), ago);
         assert_eq!((left(led(0), 0.0), left(led(0), 1.0)), (260, 320));
         assert_eq!(left(led(259), 0.0), 1);
         assert_eq!(left(led(260), 0.0), 0);
         assert_eq!(left(contact(Vote::new(3, 1), 0), 0.0), 100);
-        assert!(time_until_election(&led(0), true, TIMING, contact_skew, 1.0).is_zero(), "there is no other voter");
+        assert!(
+            time_until_election(&led(0), true, TIMING, heartbeat_arrival_skew, 1.0).is_zero(),
+            "there is no other voter"
+        );
     }
 
     #[test]
@@ -494,7 +499,7 @@ mod tests {
         let timing = AdaptiveTiming::new(TIMING);
         (0..9).for_each(|_| timing.note_write(write));
         let led = contact(Vote::new_committed(3, 1), 0);
-        let left = |jitter| time_until_election(&led, false, timing.current(), timing.contact_skew(), jitter);
+        let left = |jitter| time_until_election(&led, false, timing.current(), timing.heartbeat_arrival_skew(), jitter);
         assert_eq!((left(0.0), left(1.0)), (write * 7, write * 9));
     }
 }

@@ -78,6 +78,7 @@ impl AdaptiveTiming {
     /// Returns the timeouts in force: the configured ones, or longer ones if the disks or the network are slow.
     pub(crate) fn current(&self) -> Timing {
         let configured = self.0.configured;
+        // Each timeout has to outlast a fixed number of steps, each a disk write and a round trip.
         let delay = self.delay();
         Timing {
             heartbeat_ms: configured.heartbeat_ms,
@@ -87,7 +88,7 @@ impl AdaptiveTiming {
     }
 
     /// Returns by how much the managers may differ in when they received the leader's last heartbeat.
-    pub(crate) fn contact_skew(&self) -> Duration {
+    pub(crate) fn heartbeat_arrival_skew(&self) -> Duration {
         Duration::from_millis(self.0.configured.election_min_ms).max(self.delay())
     }
 

@@ -290,6 +290,7 @@ pub(crate) fn write_restored_state(
     let header = encode::snapshot_header(&meta, survivor.dependencies.clock.now_ms());
     store.snapshots.save(&header, |write_piece| state.snapshot().encode(write_piece))?;
 
+    // Make the empty log continue after the snapshot, by marking the entries up to its end as purged.
     store.log.append(&[purge_record(last_entry)])?;
     Ok(NewClusterPosition { term: vote.leader_id.term, index: last_entry.index })
 }

@@ -75,7 +75,7 @@ pub(crate) struct Head {
     vote: Option<Vote>,
     pub(crate) committed: Option<LogId>,
     /// Whether `committed` has advanced since it was last written to the log.
-    is_commit_mark_outdated: bool,
+    has_unwritten_commit_position: bool,
     pub(crate) purged: Option<LogId>,
     pub(crate) last: Option<LogId>,
 }
@@ -87,7 +87,7 @@ impl Head {
         let purged = reader.purged().map(|purged| encode::decode_log_id(&purged.id)).transpose()?;
         let vote = reader.vote().as_deref().map(encode::decode_vote).transpose()?;
         let committed = reader.committed().as_deref().map(encode::decode_log_id).transpose()?;
-        Ok(Self { vote, committed, is_commit_mark_outdated: false, purged, last: purged })
+        Ok(Self { vote, committed, has_unwritten_commit_position: false, purged, last: purged })
     }
 }
 
@@ -114,13 +114,13 @@ impl LogStore {
         let records_at_start = reader.epoch_usage().iter().map(|usage| usage.records).sum();
         let mut head = Head::read(&reader).map_err(|error| StorageIoError::read_logs(AnyError::new(&error)))?;
 
-        // A manager that was shut down as the leader continues in its term. It must not do so after a later crash,
-        // which may lose entries. So keep the leader's vote only in memory, and store a candidate's vote now. If that
-        // write fails, for example on a full disk, do not continue as leader.
+        // If the stored vote says that this manager leads, it was shut down cleanly and may go on leading. After a
+        // crash, which may lose entries, it must not. So overwrite the vote on disk with that of a mere candidate. If
+        // that write fails, for example on a full disk, give up the leadership by clearing `committed`.
         if let Some(vote) = &mut head.vote
             && is_led_by(vote, own_raft_id)
         {
-            let record = Record::Vote(encode::vote(&vote_to_store(vote, own_raft_id)));
+            let record = Record::Vote(encode::vote(&vote_without_own_leadership(vote, own_raft_id)));
             if log.append(&[record]).is_err() {
                 vote.committed = false;
             }
@@ -220,7 +220,7 @@ impl LogStore {
     /// As a side effect, this preallocates the next segment file if the write needs it. If the disk is full, it also
     /// checks at intervals whether space has been freed, so that the manager can resume.
     pub(crate) async fn check_space(&self, bytes: usize) -> DiskSpace {
-        let needs_new_segment = self.can_create_segment() && bytes as u64 > self.reader().preallocated_space();
+        let needs_new_segment = self.has_space_for_segment() && bytes as u64 > self.reader().preallocated_space();
         if needs_new_segment {
             // Create the segment now, because an append that finds no space for it would stop this manager.
             self.0.writer.probe_disk_space().await;
@@ -251,7 +251,7 @@ impl LogStore {
     /// deleted, and the segment is created in the space that this frees.
     async fn recheck_full_disk(&self) {
         self.0.writer.probe_disk_space().await;
-        if self.can_create_segment() {
+        if self.has_space_for_segment() {
             self.restore_reserves();
         } else if self.0.reserves.for_log.release() {
             self.0.writer.probe_disk_space().await;
@@ -259,7 +259,7 @@ impl LogStore {
     }
 
     /// Whether the disk had space for another segment of the log at the last check.
-    fn can_create_segment(&self) -> bool {
+    fn has_space_for_segment(&self) -> bool {
         self.reader().space_left_on_full_disk().is_none()
     }
 
@@ -272,7 +272,7 @@ impl LogStore {
     /// reserve files has been given up to make room.
     pub(crate) fn is_full(&self) -> bool {
         let reserves = &self.0.reserves;
-        !self.can_create_segment() || !reserves.for_log.exists() || !reserves.for_snapshot.exists()
+        !self.has_space_for_segment() || !reserves.for_log.exists() || !reserves.for_snapshot.exists()
     }
 
     /// Returns a receiver that wakes when a check finds that the disk has become full, or has space again.
@@ -309,8 +309,8 @@ impl LogStore {
         self.wait_for_disk(|early| !early.is_disk_hanging(limit)).await
     }
 
-    /// Waits until the disk's progress with the early entries satisfies `is_done`. An error means that the disk has
-    /// failed, or that the log is closed.
+    /// Waits until `is_done` accepts the disk's progress with the early entries, which were reported to openraft as
+    /// durable before they were written. An error means that the disk has failed, or that the log is closed.
     async fn wait_for_disk(&self, is_done: impl Fn(&EarlyEntries) -> bool) -> Result<(), AnyError> {
         let mut receiver = self.0.early_entries.subscribe();
         let early_entries = receiver.wait_for(|early| early.has_failed() || is_done(early)).await;
@@ -331,7 +331,7 @@ impl LogStore {
         }
 
         // `write` adds the latest commit position by itself, so it is worth calling even if `records` is empty.
-        let must_write = head.is_commit_mark_outdated || !records.is_empty();
+        let must_write = head.has_unwritten_commit_position || !records.is_empty();
         if must_write && self.write(records).await.is_err() {
             tracing::warn!(
                 "cannot write the last markers to the log; they are fetched from the other managers at the next start"
@@ -349,11 +349,11 @@ impl LogStore {
     /// records are on disk, or the write has failed.
     fn submit(&self, mut records: Vec<Record>, on_written: impl FnOnce(Result<(), io::Error>) + Send + 'static) {
         let mut head = self.0.head.lock();
-        if head.is_commit_mark_outdated
+        if head.has_unwritten_commit_position
             && let Some(committed) = head.committed
         {
             records.push(Record::Committed(encode::log_id(&committed)));
-            head.is_commit_mark_outdated = false;
+            head.has_unwritten_commit_position = false;
         }
 
         let timing = self.0.timing.clone();
@@ -398,8 +398,8 @@ impl LogStore {
 
     /// Reads the entries in `range`, as many as fit into `bytes_max`.
     fn read_entries(&self, range: impl RangeBounds<u64>, bytes_max: usize) -> Result<Vec<Entry>, StorageError> {
-        // After a failed write, openraft still believes that those entries are in the log. Return the error, which
-        // stops Raft, so that this leader does not replicate entries that its own disk has lost.
+        // A leader reports entries to openraft as durable early, before they are written. If that write has failed,
+        // return the error, which stops Raft, so that this leader does not replicate entries that its disk has lost.
         self.0.early_entries.borrow().check_no_failure().map_err(StorageIoError::write_logs)?;
 
         let stored_entries = self
@@ -429,7 +429,7 @@ fn is_led_by(vote: &Vote, raft_id: u64) -> bool {
 ///
 /// If this manager is the leader, the vote is stored as if it were still a candidate. After a crash it then has to win
 /// a new election, and cannot continue its term with entries missing.
-fn vote_to_store(vote: &Vote, own_raft_id: u64) -> Vote {
+fn vote_without_own_leadership(vote: &Vote, own_raft_id: u64) -> Vote {
     if is_led_by(vote, own_raft_id) { Vote { committed: false, ..*vote } } else { *vote }
 }
 
@@ -460,7 +460,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
         self.0.head.lock().vote = Some(*vote);
-        let record = Record::Vote(encode::vote(&vote_to_store(vote, self.0.own_raft_id)));
+        let record = Record::Vote(encode::vote(&vote_without_own_leadership(vote, self.0.own_raft_id)));
         self.write(vec![record]).await.map_err(|error| StorageIoError::write_vote(error).into())
     }
 
@@ -472,7 +472,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         let mut head = self.0.head.lock();
         if head.committed != committed {
             head.committed = committed;
-            head.is_commit_mark_outdated = true;
+            head.has_unwritten_commit_position = true; // the next write to the log includes it
         }
         Ok(())
     }

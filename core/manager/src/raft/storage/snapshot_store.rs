@@ -66,7 +66,7 @@ struct NewestSnapshot {
     /// The size of the last snapshot if the disk had no space for it, otherwise 0.
     unsaved_bytes: u64,
     /// Counts the snapshots for which the disk had no space.
-    unsaved_count: u64,
+    no_space_count: u64,
     /// Set once no more snapshots will ever be saved, with the reason.
     abandon_reason: Option<NoSnapshot>,
 }
@@ -92,7 +92,7 @@ impl SnapshotStore {
                     Ok(Saved::Durable)
                 }
                 Err(SnapshotError::NoSpace) => {
-                    self.note_unsaved(encode);
+                    self.note_no_space(encode);
                     Ok(Saved::NoSpace)
                 }
                 Err(error) => Err(StorageIoError::write_snapshot(Some(meta.signature()), AnyError::new(&error)).into()),
@@ -192,9 +192,9 @@ impl SnapshotStore {
     /// Watches for snapshots saved from now on.
     pub(crate) fn watch(&self) -> SnapshotWatch {
         let newest = self.newest.subscribe();
-        let saved_before = newest.borrow().saved_count;
-        let unsaved_before = newest.borrow().unsaved_count;
-        SnapshotWatch { newest, saved_before, unsaved_before }
+        let initial_saved_count = newest.borrow().saved_count;
+        let initial_no_space_count = newest.borrow().no_space_count;
+        SnapshotWatch { newest, initial_saved_count, initial_no_space_count }
     }
 
     /// Runs `work` if every snapshot on the disk is encrypted with the DEK of that epoch, and returns `None` otherwise.
@@ -231,13 +231,13 @@ impl SnapshotStore {
     }
 
     /// Records the size of a snapshot for which the disk had no space, and wakes those who wait for it.
-    fn note_unsaved(&self, encode: Encode<'_>) {
+    fn note_no_space(&self, encode: Encode<'_>) {
         // Encode the snapshot once more, only to measure it.
         let mut bytes = 0;
         encode(&mut |piece| bytes += piece.len() as u64);
         self.newest.send_modify(|newest| {
             newest.unsaved_bytes = bytes;
-            newest.unsaved_count += 1;
+            newest.no_space_count += 1;
         });
     }
 
@@ -251,23 +251,23 @@ impl SnapshotStore {
 pub(crate) struct SnapshotWatch {
     newest: watch::Receiver<NewestSnapshot>,
     /// The number of snapshots that were saved before the watch began.
-    saved_before: u64,
+    initial_saved_count: u64,
     /// The number of snapshots for which the disk had no space before the watch began.
-    unsaved_before: u64,
+    initial_no_space_count: u64,
 }
 
 impl SnapshotWatch {
     /// Waits until a snapshot is saved, and returns the last index that it covers. The error says why none was saved.
     pub(crate) async fn next(&mut self) -> Result<u64, NoSnapshot> {
-        let Self { saved_before, unsaved_before, .. } = *self;
+        let Self { initial_saved_count, initial_no_space_count, .. } = *self;
         let wait_for_news = self.newest.wait_for(|newest| {
-            newest.saved_count != saved_before
-                || newest.unsaved_count != unsaved_before
+            newest.saved_count != initial_saved_count
+                || newest.no_space_count != initial_no_space_count
                 || newest.abandon_reason.is_some()
         });
         let newest = wait_for_news.await.map_err(|_closed| NoSnapshot::StateMachineStopped)?;
 
-        if newest.saved_count != saved_before {
+        if newest.saved_count != initial_saved_count {
             return Ok(index_or_zero(newest.last_covered));
         }
         match &newest.abandon_reason {

@@ -204,7 +204,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     }
 
     async fn begin_receiving_snapshot(&mut self) -> Result<Box<SnapshotData>, StorageError> {
-        Ok(placeholder_data())
+        Ok(unused_snapshot_data())
     }
 
     async fn install_snapshot(&mut self, meta: &SnapshotMeta, snapshot: Box<SnapshotData>) -> Result<(), StorageError> {
@@ -222,7 +222,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
 }
 
 /// Returns empty snapshot data, for the places where openraft requires some but never reads it.
-pub(crate) fn placeholder_data() -> Box<SnapshotData> {
+pub(crate) fn unused_snapshot_data() -> Box<SnapshotData> {
     Box::new(SnapshotData::InMemory(State::default()))
 }
 
@@ -242,8 +242,8 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             tokio::time::sleep(SNAPSHOT_RETRY).await;
             // Returning an error would stop openraft permanently. Return an empty snapshot instead. It is older than
             // any other, so openraft ignores it and does not purge the log.
-            return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: placeholder_data() });
+            return Ok(Snapshot { meta: SnapshotMeta::default(), snapshot: unused_snapshot_data() });
         }
-        Ok(Snapshot { meta: self.meta.clone(), snapshot: placeholder_data() })
+        Ok(Snapshot { meta: self.meta.clone(), snapshot: unused_snapshot_data() })
     }
 }

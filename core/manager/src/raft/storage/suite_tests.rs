@@ -21,7 +21,7 @@ use crate::raft::storage::disk_reserve::{DiskReserve, DiskReserves};
 use crate::raft::storage::encode;
 use crate::raft::storage::log_store::LogStore;
 use crate::raft::storage::snapshot_store::{Coverage, SnapshotStore};
-use crate::raft::storage::state_machine::{StateMachine, placeholder_data};
+use crate::raft::storage::state_machine::{StateMachine, unused_snapshot_data};
 use crate::raft::types::{Entry, LogId, Proposed, SnapshotMeta, StorageError, TypeConfig, Vote};
 use crate::replica::Replica;
 
@@ -214,11 +214,11 @@ async fn a_snapshot_that_contradicts_committed_entries_changes_nothing() {
     append(&mut log, (0..4).map(|index| entry(1, index, 1)).collect()).await;
     log.save_committed(Some(encode::position(1, 1, 3))).await.unwrap();
     for at in [encode::position(2, 2, 3), encode::position(2, 2, 1)] {
-        let refused = machine.install_snapshot(&snapshot_up_to(at), placeholder_data()).await;
+        let refused = machine.install_snapshot(&snapshot_up_to(at), unused_snapshot_data()).await;
         assert!(refused.unwrap_err().to_string().contains("contradicts the entries committed"), "{at}");
     }
     assert_eq!(machine.applied_state().await.unwrap().0, None);
-    machine.install_snapshot(&snapshot_up_to(encode::position(1, 1, 3)), placeholder_data()).await.unwrap();
+    machine.install_snapshot(&snapshot_up_to(encode::position(1, 1, 3)), unused_snapshot_data()).await.unwrap();
     assert_eq!(machine.applied_state().await.unwrap().0, Some(encode::position(1, 1, 3)));
 }
 

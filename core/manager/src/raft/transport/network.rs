@@ -100,7 +100,7 @@ struct CommitNotices {
     last_committed: Option<LogId>,
     /// When the last message was sent to the follower. It is `None` unless the follower answered that none of its
     /// requests is waiting for a commit.
-    may_wait_since: Option<Instant>,
+    skippable_since: Option<Instant>,
 }
 
 impl CommitNotices {
@@ -110,7 +110,7 @@ impl CommitNotices {
         let has_advanced = committed > self.last_committed;
         self.last_committed = committed;
         // A message without a new commit position is a heartbeat, which is never skipped.
-        has_advanced && self.may_wait_since.is_some_and(|sent_at| sent_at.elapsed() < SKIP_NOTICES_FOR)
+        has_advanced && self.skippable_since.is_some_and(|sent_at| sent_at.elapsed() < SKIP_NOTICES_FOR)
     }
 }
 
@@ -137,15 +137,15 @@ impl PeerClient {
     /// whether its disk is full. Also resets the count of timeouts.
     fn note_response(&mut self, response: &v1::AppendResponse, sent_at: Instant) {
         self.missed_deadlines = 0;
-        self.commit_notices.may_wait_since = if response.commit_can_wait { Some(sent_at) } else { None };
+        self.commit_notices.skippable_since = if response.commit_can_wait { Some(sent_at) } else { None };
         self.network.managers.record_free_disk_bytes(&self.peer.node_id, response.disk_left);
     }
 
     /// Records what a failed append says about the peer: that it is slow, has a full disk, or has lost entries.
     fn note_failed_append(&mut self, status: &Status) {
         self.missed_deadlines = if is_timeout(status) { self.missed_deadlines + 1 } else { 0 };
-        // It is now unknown whether a request on the peer is waiting for a commit, so stop skipping commit notices.
-        self.commit_notices.may_wait_since = None;
+        // A client of the peer may now be waiting for a commit, so stop skipping the messages that only announce one.
+        self.commit_notices.skippable_since = None;
         match FollowerError::from_status(status) {
             Some(FollowerError::DiskFull) => {
                 // The error does not say how much space is left. Assume that only small entries still fit.
@@ -357,7 +357,7 @@ mod tests {
         let mut commit_notices = CommitNotices::default();
         let commit = |index| Some(position(1, 1, index));
         assert!(!commit_notices.can_wait(commit(1)), "the peer has not answered yet");
-        commit_notices.may_wait_since = Some(Instant::now());
+        commit_notices.skippable_since = Some(Instant::now());
         assert!(commit_notices.can_wait(commit(2)));
         assert!(!commit_notices.can_wait(commit(2)), "a heartbeat");
         tokio::time::advance(SKIP_NOTICES_FOR).await;

@@ -72,7 +72,7 @@ impl RaftHandler {
     ) -> Result<v1::AppendResponse, Status> {
         let vote = wire::decode_vote(message.vote).map_err(malformed_status)?;
         self.check_message(extensions, &vote)?;
-        self.check_may_follow()?;
+        self.check_not_only_voter()?;
         let has_space = self.has_space_for(vote, &message.entries).await;
         let previous_is_acknowledged = message.previous_is_acknowledged;
         let mut request = wire::decode_append_request(message).map_err(malformed_status)?;
@@ -132,6 +132,7 @@ impl RaftHandler {
             DiskSpace::Enough => None,
             DiskSpace::Remaining(remaining) => Some(remaining),
         };
+        // If no proposal of this manager is waiting to be committed, the leader need not announce commits at once.
         let commit_can_wait = self.consensus.pending.is_empty();
         v1::AppendResponse { disk_left, commit_can_wait, takes_more: true, ..wire::encode_append_response(response) }
     }
@@ -172,7 +173,7 @@ impl RaftHandler {
     ///
     /// After this manager was forced to form a new cluster, the former managers may still be running. Following their
     /// leader would undo the changes of the new cluster.
-    fn check_may_follow(&self) -> Result<(), Status> {
+    fn check_not_only_voter(&self) -> Result<(), Status> {
         if self.consensus.status().is_only_voter() {
             return Err(Status::failed_precondition(
                 "this manager is the only manager in its cluster and does not follow another manager",
@@ -244,7 +245,7 @@ impl RaftService for RaftHandler {
             return self.answer_pre_vote(&vote_request).await.map(Response::new);
         }
 
-        self.check_may_follow()?;
+        self.check_not_only_voter()?;
         let response = self.consensus.raft.vote(vote_request).await.map_err(stopped_status)?;
         Ok(Response::new(wire::encode_vote_response(&response)))
     }
@@ -263,7 +264,7 @@ impl RaftService for RaftHandler {
         let size = header.size;
         let (vote, meta) = wire::decode_snapshot_header(header).map_err(malformed_status)?;
         self.check_message(&extensions, &vote)?;
-        self.check_may_follow()?;
+        self.check_not_only_voter()?;
 
         // Raft stops permanently if it cannot install a snapshot. So refuse a snapshot here if it does not fit on the
         // disk, or cannot be decoded. The leader then tries again. `receive_pieces` refuses one above the size limit.
