@@ -4,7 +4,7 @@
 //! lack fields that Docker clients expect, which matters when wardroom forwards a client's request to the engine.
 
 /// The newest version of the API that wardroom uses for containers, unless the engine no longer accepts it.
-pub(crate) const FOR_CONTAINERS: &str = "1.47";
+pub(crate) const NEWEST_FOR_CONTAINERS: &str = "1.47";
 
 /// Parses a version such as `1.41` into its major and minor number.
 pub(crate) fn parse(version: &str) -> Option<(u32, u32)> {
@@ -12,17 +12,17 @@ pub(crate) fn parse(version: &str) -> Option<(u32, u32)> {
     Some((major.parse().ok()?, minor.parse().ok()?))
 }
 
-/// Whether `version` is later than [`FOR_CONTAINERS`]. A text that is not a valid version is not later.
-pub(crate) fn is_later(version: &str) -> bool {
-    parse(version) > parse(FOR_CONTAINERS)
+/// Whether `version` is later than [`NEWEST_FOR_CONTAINERS`]. A text that is not a valid version is not later.
+pub(crate) fn is_too_new_for_containers(version: &str) -> bool {
+    parse(version) > parse(NEWEST_FOR_CONTAINERS)
 }
 
-/// Chooses the API version to use with an engine that is newer than [`FOR_CONTAINERS`]. That is `FOR_CONTAINERS` itself
-/// if the engine still accepts it, and otherwise the oldest version that the engine accepts.
-pub(crate) fn for_later_engine(oldest_accepted: Option<&str>) -> &str {
+/// Chooses the API version for requests about containers, on an engine whose newest version is too new for them. That
+/// is [`NEWEST_FOR_CONTAINERS`] if the engine still accepts it, and otherwise the oldest version that it accepts.
+pub(crate) fn choose_for_containers(oldest_accepted: Option<&str>) -> &str {
     match oldest_accepted {
-        Some(oldest) if is_later(oldest) => oldest,
-        _ => FOR_CONTAINERS,
+        Some(oldest) if is_too_new_for_containers(oldest) => oldest,
+        _ => NEWEST_FOR_CONTAINERS,
     }
 }
 
@@ -32,7 +32,10 @@ mod tests {
 
     #[test]
     fn a_later_engine_is_asked_for_the_known_version_if_it_accepts_it() {
-        assert_eq!(["1.41", "1.47", "1.48", "1.100", ""].map(is_later), [false, false, true, true, false]);
-        assert_eq!([None, Some("1.44"), Some("1.50")].map(for_later_engine), ["1.47", "1.47", "1.50"]);
+        assert_eq!(
+            ["1.41", "1.47", "1.48", "1.100", ""].map(is_too_new_for_containers),
+            [false, false, true, true, false]
+        );
+        assert_eq!([None, Some("1.44"), Some("1.50")].map(choose_for_containers), ["1.47", "1.47", "1.50"]);
     }
 }

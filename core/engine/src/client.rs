@@ -53,7 +53,7 @@ pub const UNLOCK_KEY_PATH: &str = "/swarm/unlockkey";
 
 /// The top-level JSON fields of a request body that can contain a secret value. A connection that has sent one of them
 /// is closed afterwards, instead of being reused.
-const FIELDS_WITH_VALUES: [&str; 2] = ["Data", "Env"];
+const FIELDS_WITH_SECRETS: [&str; 2] = ["Data", "Env"];
 
 type Connection = SendRequest<Full<Bytes>>;
 
@@ -78,10 +78,10 @@ pub struct Engine {
     address: EngineAddress,
     /// The newest API version that the engine supports, cached at first use. Requests use this version by default,
     /// because responses in an older version lack some fields.
-    newest_version: Arc<OnceCell<String>>,
+    newest_api_version: Arc<OnceCell<String>>,
     /// The API version for requests about containers, if the engine's newest version is too new for them.
-    container_version: Arc<OnceCell<String>>,
-    uses_container_version: bool,
+    container_api_version: Arc<OnceCell<String>>,
+    uses_container_api: bool,
     idle_connections: Arc<Mutex<Vec<Connection>>>,
     /// Limits how many requests may run at the same time.
     permits: Arc<Semaphore>,
@@ -133,13 +133,13 @@ impl Engine {
     /// Makes this client use the API version for containers, which may be older than the engine's newest version.
     #[must_use]
     pub fn with_container_api(self) -> Self {
-        Self { uses_container_version: true, ..self }
+        Self { uses_container_api: true, ..self }
     }
 
     /// Returns a clone that uses the engine's newest API version, so that its responses have all fields.
     #[must_use]
     pub fn with_newest_api(&self) -> Self {
-        Self { uses_container_version: false, ..self.clone() }
+        Self { uses_container_api: false, ..self.clone() }
     }
 
     /// Creates a client for the same engine that shares nothing with this one. It asks the engine for its API version
@@ -155,9 +155,9 @@ impl Engine {
         let permits = if matches!(address, EngineAddress::Ssh(_)) { 1 } else { Semaphore::MAX_PERMITS };
         Self {
             address,
-            newest_version: Arc::default(),
-            container_version: Arc::default(),
-            uses_container_version: false,
+            newest_api_version: Arc::default(),
+            container_api_version: Arc::default(),
+            uses_container_api: false,
             idle_connections: Arc::default(),
             permits: Arc::new(Semaphore::new(permits)),
             timeout: REQUEST_TIMEOUT,
@@ -348,7 +348,7 @@ impl Engine {
         Box::pin(async move {
             // The body of a POST may contain a secret value, which would linger in the connection's buffers. So if a
             // POST fails, its connection is closed below rather than reused.
-            let may_carry_value = method == Method::POST;
+            let may_carry_secret = method == Method::POST;
             let request = build_request(method, path, headers, body)?;
             let (response, connection) = self.send(request).await?;
             self.update_clock_offset(&response);
@@ -358,7 +358,7 @@ impl Engine {
 
             let status = response.status().as_u16();
             let body = read_body(response).await.unwrap_or_default();
-            if !may_carry_value {
+            if !may_carry_secret {
                 self.keep_for_reuse(connection).await;
             }
             let ErrorBody { message } = json::read(&parse_json(&body));
@@ -377,29 +377,33 @@ impl Engine {
         }
     }
 
-    /// Prefixes a path with the API version that this client uses, as in `/v1.41/info`.
+    /// Prefixes a path with a version of Docker's API, as in `/v1.41/info`. That is normally the engine's newest one.
+    ///
+    /// A client that manages containers avoids versions after 1.47 if the engine allows it, because they refuse sysctls
+    /// for `eth0`, and their responses lack fields that Docker clients expect.
     async fn versioned_path(&self, path: &str) -> Result<String, EngineError> {
         let mut version = self.version().await?;
-        if self.uses_container_version && api_version::is_later(version) {
-            version = self.container_version.get_or_try_init(|| self.request_container_version()).await?;
+        if self.uses_container_api && api_version::is_too_new_for_containers(version) {
+            version = self.container_api_version.get_or_try_init(|| self.negotiate_container_api_version()).await?;
         }
         Ok(format!("/v{version}{path}"))
     }
 
-    /// Asks the engine for the oldest API version that it accepts, and chooses the version for containers.
-    async fn request_container_version(&self) -> Result<String, EngineError> {
+    /// Returns the API version for requests about containers, on an engine whose newest version is too new for them. It
+    /// asks the engine for the oldest version that it accepts, because the choice cannot go below that.
+    async fn negotiate_container_api_version(&self) -> Result<String, EngineError> {
         let (response, _) = self.exchange(Method::GET, "/version", Vec::new(), Vec::new()).await?;
         let versions: Versions = json::read(&parse_json(&read_body(response).await?));
-        Ok(api_version::for_later_engine(versions.oldest.as_deref()).to_owned())
+        Ok(api_version::choose_for_containers(versions.oldest.as_deref()).to_owned())
     }
 
     /// The newest API version of the engine, such as `1.41`. It is requested only once.
     pub async fn version(&self) -> Result<&str, EngineError> {
-        let version = self.newest_version.get_or_try_init(|| self.request_newest_version()).await?;
+        let version = self.newest_api_version.get_or_try_init(|| self.request_newest_api_version()).await?;
         Ok(version)
     }
 
-    async fn request_newest_version(&self) -> Result<String, EngineError> {
+    async fn request_newest_api_version(&self) -> Result<String, EngineError> {
         let (response, connection) = self.exchange(Method::GET, "/_ping", Vec::new(), Vec::new()).await?;
         let version = header_text(&response, "api-version").unwrap_or(FALLBACK_API_VERSION).to_owned();
         read_body(response).await?;
@@ -410,8 +414,8 @@ impl Engine {
     /// Sends a request with an optional JSON body within the time limit, and returns the JSON of the response.
     async fn request_json(&self, method: Method, path: &str, body: Option<&Value>) -> Result<Value, EngineError> {
         let request = async {
-            // A connection that has carried a value or the unlock key is not reused, so that its buffers are freed.
-            let carries_secret = body.is_some_and(may_contain_value) || path == UNLOCK_KEY_PATH;
+            // Close a connection that has carried a secret value or the unlock key, so that its buffers are freed.
+            let carries_secret = body.is_some_and(may_contain_secret) || path == UNLOCK_KEY_PATH;
             let path = self.versioned_path(path).await?;
             let request_body = match body {
                 None | Some(Value::Null) => Vec::new(),
@@ -562,8 +566,8 @@ fn invalid_request(error: impl Into<http::Error>) -> EngineError {
 }
 
 /// Whether the body of a request has a field that can contain a secret value.
-fn may_contain_value(body: &Value) -> bool {
-    FIELDS_WITH_VALUES.iter().any(|field| !body[field].is_null())
+fn may_contain_secret(body: &Value) -> bool {
+    FIELDS_WITH_SECRETS.iter().any(|field| !body[field].is_null())
 }
 
 /// Whether the HTTP status means success. That includes 304 Not Modified, which Docker sends when it is asked to start

@@ -134,9 +134,12 @@ impl Origin {
         // Docker has two image stores. The containerd store uses the digest as the image's id, so a different id means
         // the classic store. There, an image has a digest only if it is from a registry.
         let is_in_classic_store = inspection.id != digest;
-        if is_in_classic_store || inspection.identity.pull.is_some() {
+        // Only newer engines record whether they have pulled or built an image.
+        let was_pulled = inspection.identity.pull.is_some();
+        let was_built = inspection.identity.build.is_some();
+        if is_in_classic_store || was_pulled {
             Self::Registry
-        } else if inspection.identity.build.is_some() {
+        } else if was_built {
             Self::ThisEngine
         } else {
             Self::Unknown { digest: digest.to_owned() }

@@ -14,7 +14,7 @@ pub const POLICIES: [&str; 3] = ["/TaskTemplate/RestartPolicy", "/UpdateConfig",
 
 /// Copies settings from Docker's JSON into an object. A setting whose field is missing or null keeps its value.
 pub fn read<O>(settings: &[Setting<O>], json: &Value, object: &mut O) {
-    for setting in settings.iter().filter(|setting| setting.has_field()) {
+    for setting in settings.iter().filter(|setting| setting.has_docker_field()) {
         if let Some(value) = json.pointer(setting.field)
             && !value.is_null()
         {
@@ -26,7 +26,7 @@ pub fn read<O>(settings: &[Setting<O>], json: &Value, object: &mut O) {
 /// Resets to an empty value each of the object's settings that Docker's API can express. Enum settings (`Form::Choice`)
 /// have no empty value, and are left as they are.
 pub fn clear<O>(settings: &[Setting<O>], object: &mut O) {
-    for setting in settings.iter().filter(|setting| setting.has_field()) {
+    for setting in settings.iter().filter(|setting| setting.has_docker_field()) {
         setting.form.set_from_json(&Value::Null, object);
     }
 }
@@ -36,7 +36,7 @@ pub fn clear<O>(settings: &[Setting<O>], object: &mut O) {
 ///
 /// `object` is mutable only because the accessor of a setting creates any missing struct on the way to the value.
 pub fn write<'s, O: 'static>(settings: impl IntoIterator<Item = &'s Setting<O>>, object: &mut O, json: &mut Value) {
-    for setting in settings.into_iter().filter(|setting| setting.has_field()) {
+    for setting in settings.into_iter().filter(|setting| setting.has_docker_field()) {
         let value = setting.form.to_json(object);
         let is_in_policy = POLICIES.iter().any(|policy| setting.field.starts_with(policy));
         if is_in_policy || !is_empty(&value) {
@@ -92,7 +92,7 @@ pub fn without_empty(mut object: Value) -> Value {
 fn is_empty(value: &Value) -> bool {
     match value {
         Value::Null => true,
-        // This is always `true`, because `to_json` returns null for a switch that is off.
+        // Only `true` occurs here, because `to_json` returns null instead of `false`.
         Value::Bool(_) => false,
         Value::Number(number) => number.as_i64() == Some(0),
         Value::String(text) => text.is_empty(),
@@ -104,6 +104,8 @@ fn is_empty(value: &Value) -> bool {
 impl<O> Form<O> {
     /// Returns the value that this setting has in `object`, as Docker's JSON. The result is null for a value that
     /// Docker leaves out, such as `false`, and for a setting that does not correspond to a single JSON field.
+    ///
+    /// Each `access` is a function that returns a reference to the setting's value inside `object`.
     fn to_json(self, object: &mut O) -> Value {
         match self {
             Self::Text(access) | Self::Signal(access) => access(object).as_str().into(),
@@ -116,7 +118,7 @@ impl<O> Form<O> {
             Self::Attempts(access) => Value::from(*access(object)),
             Self::Duration(access) => to_nanoseconds(*access(object)).into(),
             Self::OptionalDuration(access) => access(object).map(to_nanoseconds).into(),
-            Self::Ratio(access) => Value::from(f64::from(*access(object)) / 1e6),
+            Self::Ratio(access_millionths) => Value::from(f64::from(*access_millionths(object)) / 1e6),
             Self::Choice(access, labels) => label_of_number(labels, *access(object)).into(),
             Self::Texts(access)
             | Self::ListWithOpposite(access, _)
@@ -133,6 +135,8 @@ impl<O> Form<O> {
     }
 
     /// Changes this setting of an object to a value from Docker's JSON. Null and values of the wrong type empty it.
+    ///
+    /// Each `access` is a function that returns a reference to the setting's value inside `object`.
     fn set_from_json(self, value: &Value, object: &mut O) {
         match self {
             Self::Text(access) => *access(object) = json::read(value),
@@ -162,6 +166,7 @@ impl<O> Form<O> {
                 *access(object) = json::read(value);
             }
             Self::Ulimits(access) => *access(object) = read_ulimits(value),
+            // These settings are not read from a single JSON field.
             Self::Devices(_) | Self::NoHealthCheck(_) | Self::Mode(_) | Self::Part(_) => {}
         }
     }

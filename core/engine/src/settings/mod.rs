@@ -112,7 +112,7 @@ impl<O> Setting<O> {
     }
 
     /// Whether the setting has a field in Docker's API.
-    fn has_field(&self) -> bool {
+    fn has_docker_field(&self) -> bool {
         !self.field.is_empty()
     }
 }
@@ -161,7 +161,7 @@ pub fn normalize(spec: &mut ServiceSpec) {
     let is_job = spec.is_job();
     if let Some(run) = &mut spec.run {
         if let Some(options) = &mut run.options {
-            // For these numeric options, 0 is the same as not set.
+            // `tuning` has the container's numeric kernel settings by name. For these, 0 is the same as not set.
             options.tuning.retain(|_, number| *number != 0);
         }
         run.options.take_if(|options| **options == ContainerOptions::default());
