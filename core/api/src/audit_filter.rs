@@ -55,8 +55,8 @@ impl AuditRecord {
             || name.split([' ', '(', ')', '@']).any(|part| part.eq_ignore_ascii_case(who))
     }
 
-    /// Returns whether the record is about the object with this name. A receipt is about several objects: the secret,
-    /// its version, the node, the task and the task's service.
+    /// Returns whether the record is about the object with this name. A receipt, which is a worker's report on a secret
+    /// file, is about several objects: the secret, its version, the node, the task and the task's service.
     pub fn is_about(&self, name: &str) -> bool {
         if let Some(Receipt { secret, version, hostname, task, .. }) = self.receipt() {
             let version = Versions::one(secret, version).to_string();
@@ -93,9 +93,10 @@ impl AuditFilter {
     /// Records contain only the id of a node, so `find_hostname` must return the hostname for a node id.
     pub fn matches<'a>(&self, record: &AuditRecord, find_hostname: impl FnOnce(&str) -> Option<&'a str>) -> bool {
         let has_end_time = self.before_ms != 0;
+        let wants_only_refusals = self.refused;
         record.at_ms >= self.since_ms
             && (!has_end_time || record.at_ms < self.before_ms)
-            && (!self.refused || record.is_refusal())
+            && (!wants_only_refusals || record.is_refusal())
             && (self.object.is_empty() || record.is_about(&self.object))
             && (self.who.is_empty() || record.is_by(&self.who, find_hostname))
     }

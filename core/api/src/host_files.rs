@@ -21,7 +21,7 @@ pub const SELF_TEST_CONTENT: &[u8] = b"the daemon has delivered this file to tes
 /// Managers drop longer facts.
 const FACT_BYTES_MAX: usize = 256;
 /// The abilities that a daemon tests when it starts, each with the node attribute in which it reports a failed test.
-const PROBLEM_FACTS: [(Ability, &str); 5] = [
+const PROBLEM_ATTRIBUTES: [(Ability, &str); 5] = [
     (Ability::Files, "problem.files"),
     (Ability::Host, "problem.host"),
     (Ability::Process, "problem.process"),
@@ -46,12 +46,15 @@ impl Ability {
 }
 
 impl Trial {
-    /// Returns the name and the value of the node fact that reports the failure of this self-test. Returns `None` if
-    /// the test has succeeded, if there is no fact for its ability, or if even the last word of the text is too long.
+    /// Returns the name and the value of the node attribute (fact) that tells the managers why this self-test failed.
+    /// Each test covers one ability of the daemon, such as running processes.
+    ///
+    /// Returns `None` if the test has succeeded, if its ability has no such attribute, or if even the last word of the
+    /// explanation is too long.
     pub fn problem_fact(&self) -> Option<(String, String)> {
-        let &(_, name) = PROBLEM_FACTS.iter().find(|(ability, _)| *ability == self.ability())?;
+        let &(_, name) = PROBLEM_ATTRIBUTES.iter().find(|(ability, _)| *ability == self.ability())?;
         let mut problem = self.problem.as_str();
-        // If the text is too long for a node fact, drop words from its beginning. The end is more useful, because it
+        // If the text is too long for an attribute, drop words from its beginning. The end is more useful, because it
         // says how to fix the problem.
         while name.len() + problem.len() > FACT_BYTES_MAX {
             let (_first_word, other_words) = problem.split_once(' ')?;
@@ -65,7 +68,7 @@ impl Node {
     /// Returns the abilities that failed the self-test of the node's daemon, each with a text that gives the cause and
     /// the fix.
     pub fn problems(&self) -> impl Iterator<Item = (Ability, &str)> {
-        PROBLEM_FACTS.iter().filter_map(|&(ability, name)| {
+        PROBLEM_ATTRIBUTES.iter().filter_map(|&(ability, name)| {
             let problem = self.attributes.get(name)?;
             Some((ability, problem.as_str()))
         })

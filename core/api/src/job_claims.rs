@@ -44,7 +44,7 @@ const NON_OWNER_CLAIMS: [&str; 17] = [
 
 impl JobIdentity {
     /// Returns whether the issuer is GitHub or gitlab.com, ignoring case and trailing slashes.
-    fn resembles_public_issuer(&self) -> bool {
+    fn is_github_or_gitlab_com(&self) -> bool {
         let issuer = self.issuer.trim_end_matches('/');
         PUBLIC_ISSUERS.iter().any(|public_issuer| issuer.eq_ignore_ascii_case(public_issuer))
     }
@@ -60,7 +60,7 @@ impl JobIdentity {
             ClaimEffect::PinsOwner => true,
             ClaimEffect::AllowsAnyOwner => false,
             // Other CI systems have their own claims. Trust such a claim unless its pattern matches everything.
-            ClaimEffect::Unknown => !self.resembles_public_issuer() && !pattern.trim_matches('*').is_empty(),
+            ClaimEffect::Unknown => !self.is_github_or_gitlab_com() && !pattern.trim_matches('*').is_empty(),
         })
     }
 
@@ -109,7 +109,7 @@ fn simple_claim_effect(name: &str, pattern: &str) -> ClaimEffect {
         // The owner's whole name must come before the first wildcard. The name ends at a slash, or at the `@` of
         // `NAME@ID`, which GitHub uses for newer repositories.
         is_exact || before_wildcard.contains(['/', '@'])
-    } else if NON_OWNER_CLAIMS.iter().any(|claim| is_claim_or_variant(name, claim)) {
+    } else if NON_OWNER_CLAIMS.iter().any(|claim| is_or_starts_with_claim(name, claim)) {
         false
     } else {
         return ClaimEffect::Unknown;
@@ -118,7 +118,7 @@ fn simple_claim_effect(name: &str, pattern: &str) -> ClaimEffect {
 }
 
 /// Returns whether `name` is `claim`, or begins with `claim` and an underscore.
-fn is_claim_or_variant(name: &str, claim: &str) -> bool {
+fn is_or_starts_with_claim(name: &str, claim: &str) -> bool {
     name.strip_prefix(claim).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('_'))
 }
 

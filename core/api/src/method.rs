@@ -29,8 +29,8 @@ pub trait Method: RpcRequest + Plaintext + Clone + 'static {
         None
     }
 
-    /// Returns whether the request asks for a change, as opposed to information or the plan of a change. It modifies
-    /// nothing, and takes `&mut self` only because [`Self::plan_fields`] does.
+    /// Returns whether the request asks for a change. A request with `plan_only` set does not, because it asks only for
+    /// a preview. This modifies nothing, and takes `&mut self` only because [`Self::plan_fields`] does.
     fn is_change(&mut self) -> bool {
         if !Self::RPC.rights().is_change {
             return false;
@@ -53,6 +53,7 @@ impl RehearsedCall {
         Rpc::with_path(&self.method)
     }
 
+    /// Decodes the request that a client wants the manager to check without making the change.
     pub fn decode_request<R: RpcRequest + Default>(&self) -> Result<R, Status> {
         let bytes: &[u8] = match &self.request {
             Some(request) => &request.bytes,

@@ -101,7 +101,7 @@ pub fn extract_pieces(value: &[u8]) -> Vec<Piece> {
         (_, Ok(text)) => collect_from_text(NO_NAME, text, &mut pieces),
         (_, Err(_not_utf8)) => {
             for line in value.split(|byte| *byte == b'\n') {
-                collect_piece(line, &mut pieces);
+                collect_if_secret(line, &mut pieces);
             }
         }
     }
@@ -297,7 +297,7 @@ fn collect_from_setting(name: &str, value: &str, pieces: &mut Vec<Piece>) {
     if let Some((scheme, after_scheme)) = value.split_once("://") {
         collect_from_url(scheme, after_scheme, is_public, pieces);
     } else if !is_public {
-        collect_piece(value.as_bytes(), pieces);
+        collect_if_secret(value.as_bytes(), pieces);
     }
 }
 
@@ -313,9 +313,9 @@ fn collect_from_url(scheme: &str, after_scheme: &str, in_public_setting: bool, p
     if let Some(password) = password_in_authority(authority, is_http) {
         // The password may leak as it is written in the URL, or without its percent-encoding.
         let decoded = Zeroizing::new(percent_decode_str(password).collect::<Vec<u8>>());
-        collect_piece(password.as_bytes(), pieces);
+        collect_if_secret(password.as_bytes(), pieces);
         if *decoded != password.as_bytes() {
-            collect_piece(&decoded, pieces);
+            collect_if_secret(&decoded, pieces);
         }
         return;
     }
@@ -325,7 +325,7 @@ fn collect_from_url(scheme: &str, after_scheme: &str, in_public_setting: bool, p
             collect_from_setting(name, value, pieces);
         } else if is_http && !in_public_setting && segment.contains(|character: char| character.is_ascii_digit()) {
             // A path segment with digits may be the token of a webhook.
-            collect_piece(segment.as_bytes(), pieces);
+            collect_if_secret(segment.as_bytes(), pieces);
         }
     }
 }
@@ -341,15 +341,15 @@ fn password_in_authority(authority: &str, is_http: bool) -> Option<&str> {
 }
 
 /// Adds `text` to the strings to search for, unless it does not look like a password or key.
-fn collect_piece(text: &[u8], pieces: &mut Vec<Piece>) {
-    if let Some(piece) = cut_piece(text) {
+fn collect_if_secret(text: &[u8], pieces: &mut Vec<Piece>) {
+    if let Some(piece) = to_searchable_piece(text) {
         pieces.push(piece);
     }
 }
 
 /// Turns a possible password or key into a `Piece` to search for: picks its eight most distinctive bytes, and keeps the
 /// text around them. Returns `None` if the text does not look like a secret.
-fn cut_piece(text: &[u8]) -> Option<Piece> {
+fn to_searchable_piece(text: &[u8]) -> Option<Piece> {
     let text = text.trim_ascii();
     if is_word_or_path(text) {
         return None;
@@ -365,7 +365,8 @@ fn cut_piece(text: &[u8]) -> Option<Piece> {
         return None;
     }
 
-    // Keep less context than clients send with a match, so that the whole piece lies inside their excerpt.
+    // A client that finds the window sends it to the manager with `CONTEXT_BYTES` on each side, and the manager looks
+    // for the piece in that excerpt. Keep only half as much on each side, so that the whole piece lies inside it.
     let start = window_start.saturating_sub(CONTEXT_BYTES / 2);
     let end = (window_start + WINDOW + CONTEXT_BYTES / 2).min(text.len());
     Some(Piece { text: Zeroizing::new(text[start..end].to_vec()), window: window.try_into().ok()? })

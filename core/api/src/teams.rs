@@ -12,6 +12,7 @@ pub const STACK_LABEL: &str = "com.docker.stack.namespace";
 /// team owns a source.
 pub fn owns(patterns: &[String], name: &str) -> bool {
     let name = name.to_lowercase();
+    // Sources (external secret stores) and configs are stored as secrets, with the name prefix `source/` or `config/`.
     if name.starts_with(SOURCE) {
         return false;
     }

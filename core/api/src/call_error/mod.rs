@@ -25,7 +25,7 @@ pub const LOCKED: &str = "Swarm is encrypted and needs to be unlocked before it 
 pub const WRONG_KEY: &str = "swarm could not be unlocked: invalid key provided";
 
 /// A phrase by which we recognize a manager's error that means "your change may or may not have been applied".
-const UNCONFIRMED: &str = "before you repeat it";
+const OUTCOME_UNKNOWN_PHRASE: &str = "before you repeat it";
 /// The prefix of the error that a manager returns if it stops during a call.
 const MANAGER_STOPPED: &str = "this manager has stopped";
 const CONNECTION_LOST: &str = "the connection to the manager was lost";
@@ -131,7 +131,8 @@ pub fn source_error(source: &str, cause: impl Display) -> String {
     format!("source {source}: {cause}")
 }
 
-/// Extracts the cause from a message that [`source_error`] has formatted. Returns `None` for any other message.
+/// Extracts the cause from `source NAME: CAUSE`, which is how [`source_error`] formats a failure of an external secret
+/// store. Returns `None` for any other message.
 pub fn cause_at_source(text: &str) -> Option<&str> {
     let (source, cause) = text.strip_prefix("source ")?.split_once(": ")?;
     // A source's name has no spaces. With one, this is another sentence that happens to contain a colon.
@@ -223,7 +224,9 @@ impl CallError {
     pub fn for_change(self) -> Self {
         match self {
             // The manager's text already says that the outcome is unknown, so it needs no addition.
-            Self::Timeout(text) | Self::NoQuorum(text) | Self::Unavailable(text) if text.contains(UNCONFIRMED) => {
+            Self::Timeout(text) | Self::NoQuorum(text) | Self::Unavailable(text)
+                if text.contains(OUTCOME_UNKNOWN_PHRASE) =>
+            {
                 Self::OutcomeUnknown(text)
             }
             Self::NoQuorum(text) | Self::Unavailable(text) if was_interrupted(&text) => Self::outcome_unknown(&text),
@@ -262,7 +265,7 @@ impl CallError {
             Self::Socket(failure) => Some(&failure.hint),
             Self::ReadTimeout(_) => Some("nothing was changed: try again"),
             Self::Unfinished(_) => None,
-            Self::OutcomeUnknown(text) if text.contains(UNCONFIRMED) => None,
+            Self::OutcomeUnknown(text) if text.contains(OUTCOME_UNKNOWN_PHRASE) => None,
             Self::OutcomeUnknown(_) => Some("check what has changed before you repeat it"),
             // The object or the permission is missing at the source, not in the cluster.
             Self::NotFound(text) if is_source_error(text) => Some("check the path, or create the value at the source"),

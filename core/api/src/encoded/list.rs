@@ -5,7 +5,7 @@
 use prost::Message;
 use tonic::Response;
 
-use crate::encoded::MoreFields;
+use crate::encoded::PreEncodedFields;
 use crate::v1;
 
 /// The protobuf field number of `objects` in [`v1::ListResponse`].
@@ -16,25 +16,27 @@ const OBJECTS_FIELD: u32 = 2;
 pub struct EncodedList {
     /// All fields of the answer except for the objects.
     pub answer: v1::ListResponse,
-    objects: Vec<u8>,
+    encoded_objects: Vec<u8>,
 }
 
 impl EncodedList {
     pub fn push(&mut self, object: &v1::Object) {
-        prost::encoding::message::encode(OBJECTS_FIELD, object, &mut self.objects);
+        prost::encoding::message::encode(OBJECTS_FIELD, object, &mut self.encoded_objects);
     }
 
     /// Decodes the objects, and returns the complete answer as a client would receive it.
     pub fn decode(mut self) -> v1::ListResponse {
-        self.answer.merge(self.objects.as_slice()).expect("only objects are encoded here");
+        self.answer.merge(self.encoded_objects.as_slice()).expect("only objects are encoded here");
         self.answer
     }
 }
 
 impl From<EncodedList> for Response<v1::ListResponse> {
+    /// Builds a response whose message has no objects yet. They are already encoded, so they are attached as an
+    /// extension. The server merges those bytes into the encoded message, and the client receives one complete list.
     fn from(list: EncodedList) -> Self {
         let mut response = Self::new(list.answer);
-        response.extensions_mut().insert(MoreFields(list.objects));
+        response.extensions_mut().insert(PreEncodedFields(list.encoded_objects));
         response
     }
 }

@@ -24,7 +24,7 @@ pub(crate) type Limits = (Option<usize>, Option<usize>);
 /// Extra protobuf fields for a response, already encoded. A handler puts them into its response's extensions, and we
 /// merge them into the message that is sent.
 #[derive(Clone, Default)]
-pub(crate) struct MoreFields(pub(crate) Vec<u8>);
+pub(crate) struct PreEncodedFields(pub(crate) Vec<u8>);
 
 /// A codec that passes the bytes of each message through unchanged.
 struct BytesCodec;
@@ -176,13 +176,14 @@ where
     serve(request.map(Body::new), limits, handler)
 }
 
-/// Turns an encoded answer into a stream of one message, which includes the [`MoreFields`] of the answer.
+/// Turns an encoded answer into a stream of one message. If the handler has encoded some fields itself, such as the
+/// objects of a list, and attached them as [`PreEncodedFields`], they are merged into that message.
 fn into_single_message_stream(mut answer: Response<Vec<u8>>) -> Response<BoxStream<Bytes>> {
-    let more_fields = answer.extensions_mut().remove::<MoreFields>();
+    let pre_encoded = answer.extensions_mut().remove::<PreEncodedFields>();
     answer.map(|mut message| -> BoxStream<Bytes> {
         // In protobuf, concatenating two encoded messages merges their fields. The extra fields can be large, so we
         // append the small message to their buffer, and not the other way around.
-        if let Some(MoreFields(mut all_fields)) = more_fields {
+        if let Some(PreEncodedFields(mut all_fields)) = pre_encoded {
             all_fields.append(&mut message);
             message = all_fields;
         }

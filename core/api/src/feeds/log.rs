@@ -24,7 +24,7 @@ pub struct LogFeed {
     request: LogsRequest,
     lines: Streaming<LogLine>,
     /// The newest line received from each task, by task id.
-    last_lines: BTreeMap<String, LastLine>,
+    last_line_by_task: BTreeMap<String, LastLine>,
     backoff: Backoff,
 }
 
@@ -37,7 +37,7 @@ impl LogFeed {
     /// Opens the stream. If this first attempt fails, it is not retried.
     pub async fn open(client: Client, request: LogsRequest) -> Result<Self, CallError> {
         let lines = open_stream(&client, request.clone()).await?;
-        Ok(Self { client, request, lines, last_lines: BTreeMap::new(), backoff: BACKOFF })
+        Ok(Self { client, request, lines, last_line_by_task: BTreeMap::new(), backoff: BACKOFF })
     }
 
     /// Returns the next line, or `None` at the end. Reopens a broken stream if possible, and skips lines that were
@@ -53,7 +53,7 @@ impl LogFeed {
             if let Err(error) = self.reopen(error).await {
                 // "Not found" after we have already received lines means that the service or task was removed. That is
                 // the normal end of its log, not an error.
-                let was_removed = error.kind() == CallKind::NotFound && !self.last_lines.is_empty();
+                let was_removed = error.kind() == CallKind::NotFound && !self.last_line_by_task.is_empty();
                 return if was_removed { None } else { Some(Err(error)) };
             }
         }
@@ -66,10 +66,10 @@ impl LogFeed {
         if line.number == 0 {
             return true;
         }
-        if self.last_lines.get(&line.task_id).is_some_and(|last| line.number <= last.number) {
+        if self.last_line_by_task.get(&line.task_id).is_some_and(|last| line.number <= last.number) {
             return false;
         }
-        self.last_lines.insert(line.task_id.clone(), LastLine { number: line.number, at_ms: line.at_ms });
+        self.last_line_by_task.insert(line.task_id.clone(), LastLine { number: line.number, at_ms: line.at_ms });
         self.backoff.reset();
         true
     }
@@ -96,7 +96,7 @@ impl LogFeed {
     /// line of the task that is furthest behind. Lines of other tasks then arrive again, and `next_line` skips them.
     fn resume_request(&self) -> LogsRequest {
         let mut request = self.request.clone();
-        if let Some(oldest_ms) = self.last_lines.values().map(|last| last.at_ms).min() {
+        if let Some(oldest_ms) = self.last_line_by_task.values().map(|last| last.at_ms).min() {
             request.since_ms = oldest_ms;
             // Drop the limit on the number of earlier lines, so that we get all lines that we have missed.
             request.tail = None;

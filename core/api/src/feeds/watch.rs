@@ -96,7 +96,8 @@ impl WatchFeed {
                     }
                     Err(reason) => return self.schedule_retry(reason),
                 },
-                // This stream only replaces the one that sent a summary, so there is no new connection to report.
+                // We closed the previous stream ourselves, after it had sent a summary (a snapshot that leaves out
+                // secrets). The caller never saw it as lost, so do not report a new connection.
                 Stage::ReopeningAfterSummary(opening) => match opening.as_mut().await {
                     Ok(stream) => self.stage = Stage::Open(Box::new(stream)),
                     Err(reason) => return self.schedule_retry(reason),
@@ -128,7 +129,7 @@ impl WatchFeed {
     }
 
     /// Returns a future that opens a stream of the changes after `resume_index`. If we have received nothing yet, the
-    /// stream starts with a snapshot instead.
+    /// stream starts with a snapshot instead. With `summary_first`, that snapshot may leave out most secrets.
     fn open(&self) -> Opening {
         let mut control = self.client.control();
         let starts_with_snapshot = self.resume_index == 0;

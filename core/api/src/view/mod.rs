@@ -159,7 +159,8 @@ impl ClusterView {
         }
     }
 
-    /// Stores a file record in the map where it belongs: `unconfirmed_copies`, `insertions` or `file_records`.
+    /// Stores the reported state of a secret's copy on a worker in one of three maps: `unconfirmed_copies` if no worker
+    /// will ever confirm its erasure, `insertions` if it is a value inside a template's file, or else `file_records`.
     fn put_file_record(&mut self, file_record: FileRecord) {
         let id = file_record.id();
         if file_record.never_confirmed {
