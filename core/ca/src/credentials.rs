@@ -80,8 +80,8 @@ impl Credentials {
     /// A joining machine needs the roots. Its join token contains only the hash of a root, so it has to find the
     /// certificate itself in this chain.
     fn with_roots(&self, roots: &Roots) -> Arc<CertifiedKey> {
-        let roots = roots.certificates.iter().rev().cloned();
-        let chain = self.certified.cert.iter().cloned().chain(roots).collect();
+        let oldest_first = roots.certificates.iter().rev().cloned();
+        let chain = self.certified.cert.iter().cloned().chain(oldest_first).collect();
         Arc::new(CertifiedKey::new(chain, Arc::clone(&self.certified.key)))
     }
 }

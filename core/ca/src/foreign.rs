@@ -283,8 +283,8 @@ fn first_to_expire<'a>(leaf: &'a Certificate, by_subject: &BTreeMap<&[u8], &'a C
 
     // Some CAs end their chains with a cross-signed copy of their root, even though that copy had expired before the
     // leaf was issued. Ignore such a copy: clients have the self-signed root in their trust store, and never use it.
-    let is_leaf_or_its_issuer = chain.len() <= 2;
-    let is_stale_cross_signature = !is_leaf_or_its_issuer && !top.is_root() && top.not_after_ms < leaf.not_before_ms;
+    let top_is_above_leaf_issuer = chain.len() > 2;
+    let is_stale_cross_signature = top_is_above_leaf_issuer && !top.is_root() && top.not_after_ms < leaf.not_before_ms;
     if is_stale_cross_signature {
         chain.pop();
     }

@@ -61,7 +61,7 @@ pub struct Signed {
 }
 
 impl Root {
-    /// Creates a key and a certificate for it.
+    /// Creates a key and a certificate for it. Unlike [`Root::sign`], it records no Raft index in the serial number.
     pub fn issue(&self, request: &IssueRequest<'_>, random: &dyn Random) -> Result<Issued, IssueError> {
         let key = new_key(random);
         let certificate = {
@@ -94,7 +94,8 @@ impl Root {
         })
     }
 
-    /// Creates and signs the certificate of a node or operator for the public key `key`.
+    /// Creates and signs the certificate of a node or operator for the public key `key`. Its serial number records
+    /// `state_index`, the Raft index at which the holder's role was looked up.
     fn sign_leaf(
         &self,
         request: &IssueRequest<'_>,

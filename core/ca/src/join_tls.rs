@@ -110,8 +110,8 @@ impl ServerCertVerifier for PinVerifier {
         let verifier = PeerVerifier {
             trust: Arc::new(trust),
             refused: RefusedNodes::default(),
-            node_id: None,
-            role: Some(Role::Manager),
+            expected_node_id: None,
+            expected_role: Some(Role::Manager),
         };
 
         let result = verifier.verify_server_cert(end_entity, intermediates, server_name, ocsp_response, now);

@@ -7,7 +7,7 @@ use wardroom_keys::SecretBytes;
 use crate::join_token::{JOIN_PREFIX, JoinToken, TAIL_BYTES, TokenError};
 
 const RUNNER_PREFIX: &[u8] = b"wardroom-runner-1-";
-const IDENTITY_PREFIX: &[u8] = b"wardroom-ci-1-";
+const CI_PREFIX: &[u8] = b"wardroom-ci-1-";
 /// Separates the managers' addresses in a token. It is not a comma, because GitLab cannot mask a CI variable in its job
 /// logs if the value contains one.
 const SEPARATOR: &str = "~";
@@ -46,8 +46,9 @@ impl RunnerToken {
         if text.starts_with(JOIN_PREFIX) {
             return Err(RunnerTokenError::JoinToken);
         }
-        let needs_identity = text.starts_with(IDENTITY_PREFIX);
-        let prefix = if needs_identity { IDENTITY_PREFIX } else { RUNNER_PREFIX };
+        // A token with this prefix works only for a CI job that also presents an identity token from its CI system.
+        let needs_identity = text.starts_with(CI_PREFIX);
+        let prefix = if needs_identity { CI_PREFIX } else { RUNNER_PREFIX };
         let body = text.strip_prefix(prefix).ok_or(RunnerTokenError::Unknown)?;
 
         // The body is `ADDRESSES-TAIL`, where the tail is a join token without its prefix. Addresses may contain `-`,
@@ -66,11 +67,12 @@ impl RunnerToken {
         Ok(Self { managers, join, needs_identity })
     }
 
-    /// Formats the token as text, which is as secret as the token itself.
+    /// Formats the token as a prefix, the managers' addresses, `-`, and the join token without its own prefix. The new
+    /// prefix tells whether a CI job must also prove its identity. The text is as secret as the token itself.
     pub fn text(&self) -> SecretBytes {
         let managers = self.managers.join(SEPARATOR);
         let join = self.join.text();
-        let prefix = if self.needs_identity { IDENTITY_PREFIX } else { RUNNER_PREFIX };
+        let prefix = if self.needs_identity { CI_PREFIX } else { RUNNER_PREFIX };
         SecretBytes::new([prefix, managers.as_bytes(), b"-", &join.expose()[JOIN_PREFIX.len()..]].concat())
     }
 }

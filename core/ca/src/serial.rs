@@ -16,7 +16,8 @@ const SERIAL_BYTES: usize = 20;
 /// The state index of a certificate whose role was not looked up in the replicated state.
 pub(crate) const NO_STATE_INDEX: u64 = 0;
 
-/// Builds a certificate's serial number from `state_index` and a hash of the request and the key.
+/// Builds a certificate's serial number from a marker byte, `state_index`, and a hash of the request and the key.
+/// `state_index` is the Raft index at which the issuer looked up the holder's role.
 ///
 /// The hash gives each certificate a different number, even if the key is the same. Random bytes would do that too, but
 /// would make simulations irreproducible.

@@ -50,7 +50,12 @@ async fn meet_as(config: Arc<ClientConfig>, manager: &NodeTls) -> (std::io::Resu
 }
 
 fn any_node(of: &NodeTls) -> PeerVerifier {
-    PeerVerifier { trust: Arc::clone(&of.0.trust), refused: RefusedNodes::default(), node_id: None, role: None }
+    PeerVerifier {
+        trust: Arc::clone(&of.shared.trust),
+        refused: RefusedNodes::default(),
+        expected_node_id: None,
+        expected_role: None,
+    }
 }
 
 #[tokio::test]
@@ -58,7 +63,7 @@ async fn a_client_with_another_key_exchange_is_refused() {
     let manager = node("c1", "m1", Role::Manager);
     let clock: Arc<dyn Clock> = clock(0);
     let classical = CryptoProvider { kx_groups: vec![aws_lc_rs::kx_group::X25519], ..provider() };
-    let credentials = Arc::<CurrentCredentials>::clone(&manager.0.credentials);
+    let credentials = Arc::<CurrentCredentials>::clone(&manager.shared.credentials);
     let config = client_config(&Arc::new(classical), &clock, Arc::new(any_node(&manager)), Some(credentials));
     let (dialled, answered) = meet_as(config, &manager).await;
     assert!(dialled.is_err());

@@ -46,7 +46,9 @@ pub enum ExpectPeer {
 /// The TLS settings of a node or an operator's client: its certificate, the trusted roots and the refused nodes. Clones
 /// share them.
 #[derive(Clone)]
-pub struct NodeTls(Arc<Inner>);
+pub struct NodeTls {
+    shared: Arc<Inner>,
+}
 
 struct Inner {
     trust: Arc<Trust>,
@@ -76,38 +78,38 @@ impl NodeTls {
         let credentials = Arc::new(CurrentCredentials::new(Arc::clone(&trust), credentials));
         let server = server_config(&provider, &clock, &trust, &credentials);
         let refused = RefusedNodes::default();
-        Ok(Self(Arc::new(Inner { trust, credentials, clock, provider, refused, server })))
+        Ok(Self { shared: Arc::new(Inner { trust, credentials, clock, provider, refused, server }) })
     }
 
     /// Returns the identity in this node's certificate.
     pub fn identity(&self) -> Identity {
-        self.0.credentials.current().identity.clone()
+        self.shared.credentials.current().identity.clone()
     }
 
     /// Returns the fingerprint, dates and issuer of this node's certificate.
     pub fn certificate_info(&self) -> CertificateInfo {
-        self.0.credentials.current().info.clone()
+        self.shared.credentials.current().info.clone()
     }
 
     /// Returns the fingerprint of this node's public key, in the same form as in [`crate::KeyRequest`].
     pub fn key_fingerprint(&self) -> String {
-        self.0.credentials.current().key_fingerprint.clone()
+        self.shared.credentials.current().key_fingerprint.clone()
     }
 
     /// Returns the key id of the newest trusted root in hex. A certificate from an older root should be renewed.
     pub fn root_key_id(&self) -> String {
-        self.0.trust.roots().key_id.clone()
+        self.shared.trust.roots().key_id.clone()
     }
 
     /// Returns the trusted roots as PEM, newest first.
     pub fn roots_pem(&self) -> String {
-        self.0.trust.roots().pem()
+        self.shared.trust.roots().pem()
     }
 
     /// Replaces the trusted roots, which must be listed newest first. The change applies from the next handshake on,
     /// and open connections stay open. Fails without a change if a root belongs to another cluster.
     pub fn set_trusted_roots(&self, roots_pem: &str) -> Result<(), CredentialError> {
-        self.0.trust.replace(roots_pem)
+        self.shared.trust.replace(roots_pem)
     }
 
     /// Returns the set of removed nodes. This node refuses to connect to any of them.
@@ -115,29 +117,34 @@ impl NodeTls {
     /// The handshake of an incoming connection does not check this set. The server checks it for each request instead,
     /// so that it can tell a removed node why it is refused.
     pub fn refused(&self) -> &RefusedNodes {
-        &self.0.refused
+        &self.shared.refused
     }
 
     /// Uses this certificate and its intermediates from the next handshake on. Open connections stay open. Fails
     /// without a change if the certificate belongs to another node or cluster.
     pub fn reload(&self, certificate_pem: &str, key: &SecretBytes) -> Result<(), CredentialError> {
-        let credentials = Credentials::new(&self.0.trust, certificate_pem, key)?;
-        self.0.credentials.replace(credentials)
+        let credentials = Credentials::new(&self.shared.trust, certificate_pem, key)?;
+        self.shared.credentials.replace(credentials)
     }
 
     /// Builds a client configuration that accepts only the `expected` manager as its server.
     pub fn client_config(&self, expected: ExpectPeer) -> Arc<ClientConfig> {
-        let node_id = match expected {
+        let expected_node_id = match expected {
             ExpectPeer::Node(id) => Some(id),
             ExpectPeer::AnyManager => None,
         };
         let verifier = PeerVerifier {
-            trust: Arc::clone(&self.0.trust),
-            refused: self.0.refused.clone(),
-            node_id,
-            role: Some(Role::Manager),
+            trust: Arc::clone(&self.shared.trust),
+            refused: self.shared.refused.clone(),
+            expected_node_id,
+            expected_role: Some(Role::Manager),
         };
-        client_config(&self.0.provider, &self.0.clock, Arc::new(verifier), Some(Arc::clone(&self.0.credentials)))
+        client_config(
+            &self.shared.provider,
+            &self.shared.clock,
+            Arc::new(verifier),
+            Some(Arc::clone(&self.shared.credentials)),
+        )
     }
 
     /// Performs the handshake of an accepted connection, and returns the stream and the verified peer. The peer is
@@ -146,7 +153,7 @@ impl NodeTls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        let handshake = TlsAcceptor::from(Arc::clone(&self.0.server)).accept(stream);
+        let handshake = TlsAcceptor::from(Arc::clone(&self.shared.server)).accept(stream);
         let stream = with_handshake_deadline(handshake).await?;
         let (_, connection) = stream.get_ref();
         let peer = verified_peer(connection)?;
@@ -161,7 +168,7 @@ impl NodeTls {
     where
         S: AsyncRead + AsyncWrite + Unpin,
     {
-        if self.0.credentials.current().info.not_after_ms < self.0.clock.now_ms() {
+        if self.shared.credentials.current().info.not_after_ms < self.shared.clock.now_ms() {
             return Err(HandshakeError::OwnExpired);
         }
         let connector = TlsConnector::from(self.client_config(expected));
@@ -186,8 +193,8 @@ fn verified_peer(connection: &CommonState) -> Result<Option<Peer>, PeerRefusal> 
     let Some([certificate, ..]) = connection.peer_certificates() else {
         return Ok(None);
     };
-    let peer = Identity::from_der(certificate).map_err(PeerRefusal::Unusable)?;
-    Ok(Some(peer))
+    let (identity, certificate_info) = Identity::from_der(certificate).map_err(PeerRefusal::Unusable)?;
+    Ok(Some((identity, certificate_info)))
 }
 
 /// Waits for a handshake, but no longer than [`HANDSHAKE_DEADLINE`].
@@ -215,8 +222,12 @@ fn server_config(
 ) -> Arc<ServerConfig> {
     // Use an empty set of refused nodes, so that even a removed node can finish the handshake. Its first request is
     // then refused with an explanation, which a failed handshake could not give.
-    let verifier =
-        PeerVerifier { trust: Arc::clone(trust), refused: RefusedNodes::default(), node_id: None, role: None };
+    let verifier = PeerVerifier {
+        trust: Arc::clone(trust),
+        refused: RefusedNodes::default(),
+        expected_node_id: None,
+        expected_role: None,
+    };
     let time = Arc::new(ClockTime(Arc::clone(clock)));
     let mut config = ServerConfig::builder_with_details(Arc::clone(provider), time)
         .with_protocol_versions(&[&version::TLS13])

@@ -23,7 +23,7 @@ impl NodeTls {
         let key = any_eddsa_type(&PrivatePkcs8KeyDer::from(key.expose())).unwrap();
         let certified = Arc::new(CertifiedKey::new(chain, key));
         let presented = Credentials { identity, info, key_fingerprint: String::new(), certified };
-        *self.0.credentials.current.write().unwrap() = Arc::new(presented);
+        *self.shared.credentials.current.write().unwrap() = Arc::new(presented);
     }
 }
 

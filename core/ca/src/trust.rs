@@ -170,9 +170,9 @@ pub(crate) struct PeerVerifier {
     pub(crate) trust: Arc<Trust>,
     pub(crate) refused: RefusedNodes,
     /// The node id that the peer must have, or `None` to accept any node.
-    pub(crate) node_id: Option<String>,
+    pub(crate) expected_node_id: Option<String>,
     /// The role that the peer must have, or `None` to accept any role.
-    pub(crate) role: Option<Role>,
+    pub(crate) expected_role: Option<Role>,
 }
 
 impl PeerVerifier {
@@ -182,12 +182,12 @@ impl PeerVerifier {
         if self.refused.contains(&identity.node_id) {
             return Err(PeerRefusal::Removed(identity.node_id));
         }
-        if let Some(role) = self.role
+        if let Some(role) = self.expected_role
             && role != identity.role
         {
             return Err(PeerRefusal::OtherRole { expected: role.organizational_unit(), node_id: identity.node_id });
         }
-        if let Some(expected) = &self.node_id
+        if let Some(expected) = &self.expected_node_id
             && *expected != identity.node_id
         {
             return Err(PeerRefusal::OtherNode { expected: expected.clone(), found: identity.node_id });

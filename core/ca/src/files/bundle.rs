@@ -216,6 +216,7 @@ impl Bundle {
         if !self.managers.iter().all(|address| is_address(address)) {
             return Err(BundleFault::Manager);
         }
+        // These calls only check that the certificates can be parsed. The heading names the section in an error.
         normalize_certificates(CERTIFICATE_HEADING, &self.certificate_pem)?;
         normalize_certificates(ROOTS_HEADING, &self.roots_pem)?;
         if !key_matches_certificate(&self.certificate_pem, &self.key) {

@@ -95,7 +95,7 @@ impl NodeFiles {
         write_public_file(dir, ROOT, &self.root_pem)?;
         write_public_file(dir, CERTIFICATE, &self.certificate_pem)?;
         node_key::replace_current_key(dir, storage.file_name())?;
-        node_key::remove_other_form(dir, &self.certificate_pem, &self.key, storage)
+        node_key::erase_other_key_files(dir, &self.certificate_pem, &self.key, storage)
     }
 
     /// Replaces the trusted roots, newest first. Leaves certificate and key unchanged. Durable on return.

@@ -6,7 +6,7 @@ use std::os::unix::fs::PermissionsExt;
 
 use super::*;
 use crate::clock::ManualClock;
-use crate::files::node_key::CLEAR;
+use crate::files::node_key::CLEAR_KEY_FILE;
 use crate::identity::Role;
 use crate::root::tests::{NOW_MS, issue, next_root, root};
 use crate::tls::NodeTls;
@@ -33,7 +33,7 @@ fn files_are_loaded_as_saved_and_have_the_right_permissions() {
     assert!(NodeFiles::exist(dir.path()));
     check(dir.path(), 1);
     let mode = |name| fs::metadata(dir.path().join(name)).unwrap().permissions().mode() & 0o777;
-    assert_eq!((mode(ROOT), mode(CERTIFICATE), mode(CLEAR)), (0o644, 0o644, 0o600));
+    assert_eq!((mode(ROOT), mode(CERTIFICATE), mode(CLEAR_KEY_FILE)), (0o644, 0o644, 0o600));
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 3, "no temporary file is left");
 }
 
@@ -55,7 +55,7 @@ fn a_crash_at_any_step_leaves_a_matching_pair() {
 fn a_key_of_another_certificate_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     files(1).save(dir.path(), &KeyStorage::Clear).unwrap();
-    durable_file::write_new(&dir.path().join(CLEAR), files(2).key.expose(), 0o600).unwrap();
+    durable_file::write_new(&dir.path().join(CLEAR_KEY_FILE), files(2).key.expose(), 0o600).unwrap();
     assert!(matches!(NodeFiles::load(dir.path(), None), Err(FilesError::Mismatch { .. })));
 }
 
@@ -63,7 +63,7 @@ fn a_key_of_another_certificate_is_refused() {
 fn a_key_that_others_can_read_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     files(1).save(dir.path(), &KeyStorage::Clear).unwrap();
-    fs::set_permissions(dir.path().join(CLEAR), fs::Permissions::from_mode(0o640)).unwrap();
+    fs::set_permissions(dir.path().join(CLEAR_KEY_FILE), fs::Permissions::from_mode(0o640)).unwrap();
     assert!(matches!(NodeFiles::load(dir.path(), None), Err(FilesError::Exposed { .. })));
 }
 

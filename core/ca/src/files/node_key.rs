@@ -18,9 +18,9 @@ use crate::credentials::{key_fingerprint, key_matches_certificate};
 use crate::durable_file::{self, overwrite, sync_parent_dir, temporary_path, write_new};
 use crate::files::node_files::{CERTIFICATE, FilesError, NodeFiles, read_text, write_public_file};
 
-pub(crate) const CLEAR: &str = "key.der";
-pub(crate) const ENCRYPTED: &str = "key.sealed";
-const EXPOSED: &str = "key.exposed";
+pub(crate) const CLEAR_KEY_FILE: &str = "key.der";
+pub(crate) const ENCRYPTED_KEY_FILE: &str = "key.sealed";
+const EXPOSURE_MARKER_FILE: &str = "key.exposed";
 
 /// Whether a node's private key is stored on disk encrypted or unencrypted.
 #[derive(Clone, Copy)]
@@ -42,16 +42,16 @@ pub struct KeyEncryption<'a> {
 impl KeyStorage<'_> {
     pub(crate) fn file_name(&self) -> &'static str {
         match self {
-            Self::Clear => CLEAR,
-            Self::Encrypted(_) => ENCRYPTED,
+            Self::Clear => CLEAR_KEY_FILE,
+            Self::Encrypted(_) => ENCRYPTED_KEY_FILE,
         }
     }
 
     /// Returns the name of the unencrypted key file if this storage is encrypted, and the other way around.
     fn other_file_name(&self) -> &'static str {
         match self {
-            Self::Clear => ENCRYPTED,
-            Self::Encrypted(_) => CLEAR,
+            Self::Clear => ENCRYPTED_KEY_FILE,
+            Self::Encrypted(_) => CLEAR_KEY_FILE,
         }
     }
 
@@ -83,7 +83,7 @@ impl NodeFiles {
             stage(dir, key, storage)?;
             replace_current_key(dir, storage.file_name())?;
         }
-        remove_other_form(dir, &certificate_pem, key, storage)
+        erase_other_key_files(dir, &certificate_pem, key, storage)
     }
 
     /// Returns whether the node's key was on the disk unencrypted before it was encrypted. Such a key should be
@@ -101,7 +101,7 @@ impl NodeFiles {
 
     /// Returns the key that [`Self::stage_key`] has saved, if it is still waiting for its certificate.
     pub fn staged_key(dir: &Path) -> Result<Option<SecretBytes>, FilesError> {
-        let path = staged_path(dir, CLEAR);
+        let path = staged_path(dir, CLEAR_KEY_FILE);
         if !path.exists() {
             return Ok(None);
         }
@@ -134,7 +134,7 @@ fn write_key_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
 ///
 /// It also updates the marker file `key.exposed`, which tells the node to replace its key. The marker is written if
 /// `key` was on the disk unencrypted until now, and removed if it names an earlier key.
-pub(crate) fn remove_other_form(
+pub(crate) fn erase_other_key_files(
     dir: &Path,
     certificate_pem: &str,
     key: &SecretBytes,
@@ -148,14 +148,14 @@ pub(crate) fn remove_other_form(
             || KeyStorage::Clear.is_stored_at(&other_staged, key)?;
         // Write the marker before erasing the files, so that a crash in between cannot hide the exposure.
         if was_unencrypted {
-            write_public_file(dir, EXPOSED, &key_fingerprint(certificate_pem).unwrap_or_default())?;
+            write_public_file(dir, EXPOSURE_MARKER_FILE, &key_fingerprint(certificate_pem).unwrap_or_default())?;
         }
     }
 
     erase(other_current)?;
     erase(other_staged)?;
     if !is_marked_exposed(dir, certificate_pem)? {
-        erase(dir.join(EXPOSED))?;
+        erase(dir.join(EXPOSURE_MARKER_FILE))?;
     }
     Ok(())
 }
@@ -171,8 +171,8 @@ pub(crate) fn find(
     keyring: Option<&SharedKeyring>,
 ) -> Result<SecretBytes, FilesError> {
     let mut first_error = None;
-    for (name, is_encrypted) in [(ENCRYPTED, true), (CLEAR, false)] {
-        // Ignore errors in a staged file, because a crash may have left it incomplete.
+    for (name, is_encrypted) in [(ENCRYPTED_KEY_FILE, true), (CLEAR_KEY_FILE, false)] {
+        // Ignore errors in the `.new` (staged) file, because a crash may have left it incomplete.
         let staged = staged_path(dir, name);
         if staged.exists()
             && let Ok(key) = read_key(&staged, is_encrypted, keyring)
@@ -197,8 +197,8 @@ pub(crate) fn find(
     if let Some(error) = first_error {
         return Err(error);
     }
-    if !dir.join(CLEAR).exists() && !dir.join(ENCRYPTED).exists() {
-        return Err(FilesError::Read { path: dir.join(CLEAR), source: io::ErrorKind::NotFound.into() });
+    if !dir.join(CLEAR_KEY_FILE).exists() && !dir.join(ENCRYPTED_KEY_FILE).exists() {
+        return Err(FilesError::Read { path: dir.join(CLEAR_KEY_FILE), source: io::ErrorKind::NotFound.into() });
     }
     Err(FilesError::Mismatch { dir: dir.to_owned() })
 }
@@ -227,7 +227,7 @@ fn read_key(path: &Path, is_encrypted: bool, keyring: Option<&SharedKeyring>) ->
 /// Returns whether the file `key.exposed` says that the certificate's key was once on the disk unencrypted. If the
 /// certificate cannot be parsed, it is enough that the file exists.
 fn is_marked_exposed(dir: &Path, certificate_pem: &str) -> Result<bool, FilesError> {
-    let path = dir.join(EXPOSED);
+    let path = dir.join(EXPOSURE_MARKER_FILE);
     let marked_fingerprint = match fs::read_to_string(&path) {
         Ok(text) => text,
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(false),
@@ -249,7 +249,7 @@ pub(crate) fn replace_current_key(dir: &Path, name: &str) -> Result<(), FilesErr
 
 /// Durably renames `from` to `to`, and then overwrites the replaced file with zeros through an open descriptor.
 fn rename_and_wipe_old(from: &Path, to: &Path) -> io::Result<()> {
-    let old_file = open_if_exists(to)?;
+    let old_file = open_for_writing_if_exists(to)?;
     fs::rename(from, to)?;
     sync_parent_dir(to)?;
     failpoint::reach("node-key.renamed");
@@ -266,13 +266,13 @@ fn erase(path: PathBuf) -> Result<(), FilesError> {
 
 /// Overwrites a file with zeros, and deletes it durably. Does nothing if it does not exist.
 fn wipe_and_remove(path: &Path) -> io::Result<()> {
-    let Some(file) = open_if_exists(path)? else { return Ok(()) };
+    let Some(file) = open_for_writing_if_exists(path)? else { return Ok(()) };
     overwrite(&file)?;
     fs::remove_file(path)?;
     sync_parent_dir(path)
 }
 
-fn open_if_exists(path: &Path) -> io::Result<Option<File>> {
+fn open_for_writing_if_exists(path: &Path) -> io::Result<Option<File>> {
     match OpenOptions::new().write(true).open(path) {
         Ok(file) => Ok(Some(file)),
         Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(None),

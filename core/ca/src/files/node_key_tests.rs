@@ -62,7 +62,7 @@ fn a_encrypted_key_can_only_be_loaded_with_its_keyring() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();
     encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
-    assert_eq!(names(dir), ["cert.pem", ENCRYPTED, "root.pem"]);
+    assert_eq!(names(dir), ["cert.pem", ENCRYPTED_KEY_FILE, "root.pem"]);
     assert_hidden(dir, &[1]);
     assert_eq!(loaded(dir), 1);
     let error = NodeFiles::load(dir, None).err().unwrap();
@@ -80,12 +80,12 @@ fn key_and_keyring_can_be_saved_separately_during_a_rotation() {
     let dir = dir.path();
     encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
     encrypted(2, |storage| NodeFiles::store_key(dir, &files(1).key, storage)).unwrap();
-    assert_eq!(node_key_epoch(&fs::read(dir.join(ENCRYPTED)).unwrap()), Some(2));
+    assert_eq!(node_key_epoch(&fs::read(dir.join(ENCRYPTED_KEY_FILE)).unwrap()), Some(2));
     assert_eq!(loaded(dir), 1);
     let mut finished = keyring();
     assert!(finished.finish_dek_rotation(&SeededRandom::new(3)));
     assert!(NodeFiles::load(dir, Some(&shared(finished))).is_ok());
-    assert_eq!(names(dir), ["cert.pem", ENCRYPTED, "root.pem"]);
+    assert_eq!(names(dir), ["cert.pem", ENCRYPTED_KEY_FILE, "root.pem"]);
 }
 
 #[test]
@@ -94,7 +94,7 @@ fn a_key_once_stored_in_clear_is_noted_until_it_is_replaced() {
     let dir = dir.path();
     files(1).save(dir, &KeyStorage::Clear).unwrap();
     assert!(!NodeFiles::was_exposed(dir).unwrap());
-    fs::hard_link(dir.join(CLEAR), dir.join("copy")).unwrap();
+    fs::hard_link(dir.join(CLEAR_KEY_FILE), dir.join("copy")).unwrap();
     encrypted(1, |storage| NodeFiles::store_key(dir, &files(1).key, storage)).unwrap();
     assert!(NodeFiles::was_exposed(dir).unwrap());
     assert_hidden(dir, &[1]); // the hard link shows that the removed file was overwritten too
@@ -103,7 +103,7 @@ fn a_key_once_stored_in_clear_is_noted_until_it_is_replaced() {
     encrypted(2, |storage| files(2).save(dir, storage)).unwrap();
     assert!(!NodeFiles::was_exposed(dir).unwrap());
     assert_eq!(loaded(dir), 2);
-    assert!(!dir.join(EXPOSED).exists(), "the note is removed with the key");
+    assert!(!dir.join(EXPOSURE_MARKER_FILE).exists(), "the note is removed with the key");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn a_encrypted_key_can_be_stored_in_clear_again() {
     let dir = dir.path();
     encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
     NodeFiles::store_key(dir, &files(1).key, &KeyStorage::Clear).unwrap();
-    assert_eq!(names(dir), ["cert.pem", CLEAR, "root.pem"]);
+    assert_eq!(names(dir), ["cert.pem", CLEAR_KEY_FILE, "root.pem"]);
     assert!(NodeFiles::load(dir, None).is_ok());
     assert!(!NodeFiles::was_exposed(dir).unwrap());
 }
@@ -133,7 +133,7 @@ fn an_incomplete_staged_key_is_ignored() {
     let dir = dir.path();
     encrypted(1, |storage| files(1).save(dir, storage)).unwrap();
     for half in [&b""[..], b"WRDNODEK", b"WRDNODEK\x01\x00\x01\x00\x00\x00half"] {
-        write_new(&staged_path(dir, ENCRYPTED), half, 0o600).unwrap();
+        write_new(&staged_path(dir, ENCRYPTED_KEY_FILE), half, 0o600).unwrap();
         assert_eq!(loaded(dir), 1);
     }
 }
