@@ -100,7 +100,8 @@ impl MasterKey {
         self.0.check()
     }
 
-    /// Encrypts `value` under a new data key, and that data key under the master key.
+    /// Encrypts `value` under a new data key, and that data key under the master key. The result also has the digest
+    /// that a worker must report in its receipt, to prove that it has received this value.
     pub fn encrypt(&self, random: &dyn Random, context: &ValueContext<'_>, value: &SecretBytes) -> Encrypted {
         let mut data_key = Zeroizing::new([0; 32]);
         random.fill(data_key.as_mut());
@@ -164,6 +165,7 @@ impl MasterKey {
         encrypt_with_random_nonce(&self.wrap_key(cluster), random, &aad, plain.expose())
     }
 
+    /// Decrypts secret data that another manager has forwarded to this one.
     pub fn decrypt_forwarded(&self, cluster: &str, encrypted: &[u8]) -> Result<SecretBytes, DecryptError> {
         let aad = bind("wardroom/forwarded/v1", &[cluster.as_bytes()]);
         decrypt_with_stored_nonce(&self.wrap_key(cluster), &aad, encrypted)

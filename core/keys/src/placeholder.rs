@@ -7,7 +7,7 @@ use std::fmt;
 use crate::text_encoding::normalize_to_utf8;
 
 /// If a secret has this label with the value `true`, its value is allowed to be a placeholder.
-const LABEL: &str = "wardroom.allow-placeholder";
+const ALLOW_PLACEHOLDER_LABEL: &str = "wardroom.allow-placeholder";
 
 /// Something that stands in for a secret value, but is not the value itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -90,7 +90,8 @@ impl Placeholder {
     pub const SOPS: Self = encrypted("sops", "sops -d");
     pub const DOTENVX: Self = encrypted("dotenvx", "dotenvx decrypt --stdout");
 
-    /// Returns the kind of placeholder that `value` starts with or contains, if any.
+    /// Returns the kind of placeholder that `value` starts with or contains, if any. A placeholder is stored by mistake
+    /// instead of a secret: a reference to another secret store, or data that another tool still has to decrypt.
     pub fn detect(value: &[u8]) -> Option<Self> {
         let utf8 = normalize_to_utf8(value);
         let value = match &utf8 {
@@ -114,6 +115,7 @@ impl Placeholder {
     }
 
     /// Returns an error message if `new` is a placeholder that must not become the value of the secret `name`.
+    /// A placeholder is a reference to another secret store, or data that another tool still has to decrypt.
     ///
     /// A placeholder is accepted if the secret's labels allow it, or if the current value is a placeholder of the same
     /// kind. `current` is `None` if the current value cannot be read.
@@ -124,13 +126,13 @@ impl Placeholder {
         labels: &BTreeMap<String, String>,
     ) -> Option<String> {
         let placeholder = Self::detect(new)?;
-        let is_allowed = labels.get(LABEL).is_some_and(|value| value == "true");
+        let is_allowed = labels.get(ALLOW_PLACEHOLDER_LABEL).is_some_and(|value| value == "true");
         if is_allowed || current.and_then(Self::detect) == Some(placeholder) {
             return None;
         }
         Some(format!(
             "the new value {placeholder}; to store it as it is, first run `wardroom secret update --label-add \
-             {LABEL}=true {name}`"
+             {ALLOW_PLACEHOLDER_LABEL}=true {name}`"
         ))
     }
 }
@@ -217,7 +219,7 @@ mod tests {
     #[test]
     fn a_placeholder_replaces_only_one_of_its_kind_or_the_value_of_a_labelled_secret() {
         let is_refused = |current: Option<&[u8]>, label: &str| {
-            let labels = [(LABEL.to_owned(), label.to_owned())].into();
+            let labels = [(ALLOW_PLACEHOLDER_LABEL.to_owned(), label.to_owned())].into();
             Placeholder::refusal(b"op://shop/db/new", current, "db", &labels).is_some()
         };
         assert!(is_refused(Some(b"Zq8vT2mB"), "false") && is_refused(Some(b"ENC[x]"), "") && is_refused(None, ""));

@@ -126,6 +126,7 @@ fn map_key_memory(preferred: KeyMemory) -> (NonNull<u8>, KeyMemory) {
         let _ = mprotect(start.add(MAPPING_LEN).as_ptr(), guard_len, MprotectFlags::empty());
         let _ = madvise(start.as_ptr(), MAPPING_LEN, Advice::LinuxDontDump);
         let _ = madvise(start.as_ptr(), MAPPING_LEN, Advice::LinuxDontFork);
+        // Lock ordinary memory against swapping. Memory from `memfd_secret` is locked already.
         let should_lock = memory == KeyMemory::Plain && preferred != KeyMemory::Plain;
         if should_lock && mlock(start.as_ptr(), MAPPING_LEN).is_ok() {
             memory = KeyMemory::Locked;

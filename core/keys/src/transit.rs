@@ -52,14 +52,18 @@ impl TransitOffer {
     /// Completes the key agreement on the sending side. `receiver` is the public key that the other end has sent.
     pub fn encryptor(self, receiver: &[u8]) -> Result<TransitEncryptor, TransitError> {
         let receiver = parse_public_key(receiver)?;
-        let chain_key = self.agree_on_chain_key(&receiver, &self.public, &receiver)?;
+        let peer = &receiver;
+        let sender = &self.public;
+        let chain_key = self.agree_on_chain_key(peer, sender, &receiver)?;
         Ok(TransitEncryptor { keys: KeyChain(chain_key) })
     }
 
     /// Completes the key agreement on the receiving side. `sender` is the public key that the other end has sent.
     pub fn decryptor(self, sender: &[u8]) -> Result<TransitDecryptor, TransitError> {
         let sender = parse_public_key(sender)?;
-        let chain_key = self.agree_on_chain_key(&sender, &sender, &self.public)?;
+        let peer = &sender;
+        let receiver = &self.public;
+        let chain_key = self.agree_on_chain_key(peer, &sender, receiver)?;
         Ok(TransitDecryptor { keys: KeyChain(chain_key) })
     }
 
@@ -100,7 +104,8 @@ pub struct TransitEncryptor {
 }
 
 impl TransitEncryptor {
-    /// Encrypts the next value of the stream together with its receipt key. `version` is the id of the value's version.
+    /// Encrypts the next secret value for a worker, together with `digest_key`, the key with which the worker proves in
+    /// its receipt that it has that value. `version` is the id of the value's version.
     pub fn encrypt(&mut self, version: &str, decrypted: &Decrypted) -> Vec<u8> {
         let mut plain = Zeroizing::new(Vec::with_capacity(RECEIPT_KEY_LEN + decrypted.value.len()));
         plain.extend_from_slice(decrypted.digest_key.expose());
@@ -115,7 +120,8 @@ pub struct TransitDecryptor {
 }
 
 impl TransitDecryptor {
-    /// Decrypts the next value of the stream and its receipt key. `version` is the id of the value's version.
+    /// Decrypts the next secret value from the manager, and `digest_key`, the key with which this worker proves in its
+    /// receipt that it has that value. `version` is the id of the value's version.
     pub fn decrypt(&mut self, version: &str, encrypted: &[u8]) -> Result<Decrypted, TransitError> {
         let plain = decrypt(self.keys.next_key().bytes(), &NONCE_FOR_ONE_TIME_KEY, &version_aad(version), encrypted)
             .map(Zeroizing::new)

@@ -33,7 +33,7 @@ pub struct KeyringFile {
     pub(crate) commitment: [u8; COMMITMENT_LEN],
     /// The unlock key (KEK) in unencrypted form. The file contains it only while autolock is off, so that the manager
     /// can start on its own.
-    pub(crate) clear_kek: Option<Arc<UnlockKey>>,
+    pub(crate) clear_unlock_key: Option<Arc<UnlockKey>>,
 }
 
 /// One encrypted DEK.
@@ -50,7 +50,7 @@ pub(crate) struct DekSlot {
 impl KeyringFile {
     /// Returns whether the operator's unlock key is needed to decrypt this file.
     pub fn is_locked(&self) -> bool {
-        self.clear_kek.is_none()
+        self.clear_unlock_key.is_none()
     }
 
     /// Checks that `key` is this file's unlock key and that the file is intact, by verifying the file's MAC (its
@@ -90,7 +90,7 @@ impl KeyringFile {
             wrapped_master_key: reader.take()?,
             deks: Vec::with_capacity(2),
             commitment: [0; COMMITMENT_LEN],
-            clear_kek: None,
+            clear_unlock_key: None,
         };
         for _ in 0..dek_count {
             file.deks.push(DekSlot {
@@ -102,9 +102,9 @@ impl KeyringFile {
             });
         }
         file.commitment = reader.take()?;
-        let has_clear_kek = autolock == 0;
-        if has_clear_kek {
-            file.clear_kek = Some(Arc::new(UnlockKey::copy_from(reader.take_ref()?)));
+        let has_clear_unlock_key = autolock == 0;
+        if has_clear_unlock_key {
+            file.clear_unlock_key = Some(Arc::new(UnlockKey::copy_from(reader.take_ref()?)));
         }
 
         if !reader.unread.is_empty() {
@@ -115,13 +115,13 @@ impl KeyringFile {
 
     /// Encodes the whole file. While autolock is off it contains the unencrypted KEK, so write it with mode 0600.
     pub fn encode(&self) -> SecretBytes {
-        let committed = self.committed_bytes();
+        let committed = self.authenticated_bytes();
         // Reserve space for the 32-byte KEK, so that the vector never grows and leaves an unwiped copy of it.
         let mut out = Vec::with_capacity(committed.len() + COMMITMENT_LEN + 32);
         out.extend_from_slice(&committed);
         out.extend_from_slice(&self.commitment);
-        if let Some(kek) = &self.clear_kek {
-            out.extend_from_slice(kek.bytes());
+        if let Some(unlock_key) = &self.clear_unlock_key {
+            out.extend_from_slice(unlock_key.bytes());
         }
         SecretBytes::new(out)
     }
@@ -137,13 +137,13 @@ impl KeyringFile {
             wrapped_master_key: self.wrapped_master_key,
             deks: self.deks.clone(),
             commitment: self.commitment,
-            clear_kek: self.clear_kek.clone(),
+            clear_unlock_key: self.clear_unlock_key.clone(),
         }
     }
 
     /// Encodes the part of the file that its MAC (`commitment`) covers. That is every field except the MAC itself and
     /// the unencrypted unlock key.
-    pub(crate) fn committed_bytes(&self) -> Vec<u8> {
+    pub(crate) fn authenticated_bytes(&self) -> Vec<u8> {
         let mut out = MAGIC.to_vec();
         out.extend_from_slice(&KEYRING_FORMAT.to_le_bytes());
         out.push(u8::from(self.is_locked()));
@@ -168,11 +168,11 @@ impl KeyringFile {
 
     /// Recomputes the file's MAC, which is stored in `commitment`. Call it after every change to the file.
     pub(crate) fn update_commitment(&mut self, commitment_key: &[u8; 32]) {
-        self.commitment = mac(commitment_key, &[b"kc", &self.committed_bytes()]);
+        self.commitment = mac(commitment_key, &[b"kc", &self.authenticated_bytes()]);
     }
 
     fn has_valid_commitment(&self, commitment_key: &[u8; 32]) -> bool {
-        constant_time_eq(&mac(commitment_key, &[b"kc", &self.committed_bytes()]), &self.commitment)
+        constant_time_eq(&mac(commitment_key, &[b"kc", &self.authenticated_bytes()]), &self.commitment)
     }
 }
 

@@ -75,7 +75,7 @@ pub struct KeyStatus {
 /// A manager's decrypted keys, together with the file that stores them in encrypted form.
 pub struct Keyring {
     file: KeyringFile,
-    kek: Arc<UnlockKey>,
+    unlock_key: Arc<UnlockKey>,
     /// The current DEK. During a DEK rotation, the new DEK follows it as a second element. `file.deks` has the same
     /// order.
     deks: Vec<Arc<Dek>>,
@@ -86,8 +86,8 @@ impl Keyring {
     /// Creates the keyring of a cluster's first manager, with a new KEK and a new DEK, both of epoch 1. Autolock is
     /// off. Panics unless both ids have 1 to 255 bytes.
     pub fn create(random: &dyn Random, cluster: &str, node: &str, master_key: &MasterKey, now_ms: i64) -> Self {
-        let kek = UnlockKey::generate(random);
-        Self::join(random, cluster, node, master_key, &kek, FIRST_EPOCH, now_ms)
+        let unlock_key = UnlockKey::generate(random);
+        Self::join(random, cluster, node, master_key, &unlock_key, FIRST_EPOCH, now_ms)
     }
 
     /// Creates the keyring of a joining manager from the cluster's master key and KEK, with a new DEK of epoch 1.
@@ -97,26 +97,26 @@ impl Keyring {
         cluster: &str,
         node: &str,
         master_key: &MasterKey,
-        kek: &UnlockKey,
+        unlock_key: &UnlockKey,
         kek_epoch: u32,
         now_ms: i64,
     ) -> Self {
         assert!(is_valid_id_length(cluster) && is_valid_id_length(node), "wardroom's ids have 25 characters");
-        let kek = Arc::new(UnlockKey::copy_from(kek.bytes()));
+        let unlock_key = Arc::new(UnlockKey::copy_from(unlock_key.bytes()));
         let mut keyring = Self {
             file: KeyringFile {
                 cluster: cluster.to_owned(),
                 node: node.to_owned(),
                 kek_epoch,
-                kek_check: kek.check(),
+                kek_check: unlock_key.check(),
                 created_at_ms: now_ms,
                 // `encrypt_keys` fills in the next three fields.
                 wrapped_master_key: [0; WRAPPED_LEN],
                 deks: Vec::new(),
                 commitment: [0; 32],
-                clear_kek: Some(Arc::clone(&kek)),
+                clear_unlock_key: Some(Arc::clone(&unlock_key)),
             },
-            kek,
+            unlock_key,
             deks: vec![Arc::new(Dek::generate(random, FIRST_EPOCH, NO_ROTATION, now_ms))],
             master_key: Arc::new(MasterKey(Key::copy_from(master_key.bytes()))),
         };
@@ -128,8 +128,8 @@ impl Keyring {
     /// file belongs to another manager.
     pub fn open(file: KeyringFile, cluster: &str, node: &str) -> Result<Self, KeyringError> {
         check_owner(&file, cluster, node)?;
-        let kek = file.clear_kek.clone().ok_or(KeyringError::Locked)?;
-        Self::decrypt_keys(file, kek).map_err(|error| match error {
+        let unlock_key = file.clear_unlock_key.clone().ok_or(KeyringError::Locked)?;
+        Self::decrypt_keys(file, unlock_key).map_err(|error| match error {
             // The key came from the file itself, so a mismatch means that the file is damaged.
             KeyringError::WrongKey => KeyringError::Damaged,
             other => other,
@@ -165,7 +165,7 @@ impl Keyring {
     }
 
     pub fn unlock_key(&self) -> Arc<UnlockKey> {
-        Arc::clone(&self.kek)
+        Arc::clone(&self.unlock_key)
     }
 
     pub fn created_at_ms(&self) -> i64 {
@@ -202,20 +202,19 @@ impl Keyring {
 
     /// Turns autolock on by removing the KEK from the file, or off by adding it again. Save the keyring afterwards.
     pub fn set_autolock(&mut self, autolock: bool) {
-        self.file.clear_kek = if autolock { None } else { Some(Arc::clone(&self.kek)) };
-        self.file.update_commitment(&commitment_key(&self.kek));
+        self.file.clear_unlock_key = if autolock { None } else { Some(Arc::clone(&self.unlock_key)) };
+        self.file.update_commitment(&commitment_key(&self.unlock_key));
     }
 
-    /// Encrypts all keys in the keyring under the unlock key `kek`, which may be the same as before. Save the keyring
-    /// afterwards.
+    /// Encrypts all keys in the keyring under `unlock_key`, which may be the same as before. Then save the keyring.
     ///
     /// This also sets autolock. While autolock is off, the file contains the unlock key unencrypted, so turning it on
     /// only after a save would expose the new key on the disk.
-    pub fn rewrap(&mut self, random: &dyn Random, kek: &UnlockKey, kek_epoch: u32, autolock: bool) {
-        self.kek = Arc::new(UnlockKey::copy_from(kek.bytes()));
+    pub fn rewrap(&mut self, random: &dyn Random, unlock_key: &UnlockKey, kek_epoch: u32, autolock: bool) {
+        self.unlock_key = Arc::new(UnlockKey::copy_from(unlock_key.bytes()));
         self.file.kek_epoch = kek_epoch;
-        self.file.kek_check = kek.check();
-        self.file.clear_kek = if autolock { None } else { Some(Arc::clone(&self.kek)) };
+        self.file.kek_check = unlock_key.check();
+        self.file.clear_unlock_key = if autolock { None } else { Some(Arc::clone(&self.unlock_key)) };
         self.encrypt_keys(random);
     }
 
@@ -254,7 +253,7 @@ impl Keyring {
 
     /// Returns the memory protection of the least protected key in the keyring.
     fn weakest_memory_protection(&self) -> KeyMemory {
-        let mut weakest = self.kek.0.memory().min(self.master_key.0.memory());
+        let mut weakest = self.unlock_key.0.memory().min(self.master_key.0.memory());
         for dek in &self.deks {
             weakest = weakest.min(dek.key.memory());
         }
@@ -265,7 +264,7 @@ impl Keyring {
     pub(crate) fn copy(&self) -> Self {
         Self {
             file: self.file.copy(),
-            kek: Arc::clone(&self.kek),
+            unlock_key: Arc::clone(&self.unlock_key),
             deks: self.deks.clone(),
             master_key: Arc::clone(&self.master_key),
         }
@@ -274,7 +273,7 @@ impl Keyring {
     /// Encrypts the master key and the DEKs under the unlock key, stores the results in `self.file`, and recomputes its
     /// MAC (the commitment). Nothing is written to the disk.
     fn encrypt_keys(&mut self, random: &dyn Random) {
-        let wrap_key = derive_wrap_key(&self.kek);
+        let wrap_key = derive_wrap_key(&self.unlock_key);
         self.file.wrapped_master_key =
             encrypt_key(&wrap_key, random, &master_key_aad(&self.file), self.master_key.bytes());
 
@@ -287,13 +286,13 @@ impl Keyring {
         });
         self.file.deks = slots.collect();
 
-        self.file.update_commitment(&commitment_key(&self.kek));
+        self.file.update_commitment(&commitment_key(&self.unlock_key));
     }
 
-    /// Checks that `kek` belongs to the file, and decrypts the master key and the DEKs with it.
-    fn decrypt_keys(file: KeyringFile, kek: Arc<UnlockKey>) -> Result<Self, KeyringError> {
-        file.check_key(&kek)?;
-        let wrap_key = derive_wrap_key(&kek);
+    /// Checks that `unlock_key` belongs to the file, and decrypts the master key and the DEKs with it.
+    fn decrypt_keys(file: KeyringFile, unlock_key: Arc<UnlockKey>) -> Result<Self, KeyringError> {
+        file.check_key(&unlock_key)?;
+        let wrap_key = derive_wrap_key(&unlock_key);
 
         let master_key = decrypt_key(&wrap_key, &master_key_aad(&file), &file.wrapped_master_key)?;
         let master_key = Arc::new(MasterKey(master_key));
@@ -304,7 +303,7 @@ impl Keyring {
             let &DekSlot { epoch, rotation_order, created_at_ms, .. } = slot;
             deks.push(Arc::new(Dek { key, epoch, rotation_order, created_at_ms }));
         }
-        Ok(Self { file, kek, deks, master_key })
+        Ok(Self { file, unlock_key, deks, master_key })
     }
 }
 
@@ -342,11 +341,11 @@ fn master_key_aad(file: &KeyringFile) -> Vec<u8> {
 }
 
 /// Derives the key that encrypts the keys in the keyring file.
-fn derive_wrap_key(kek: &UnlockKey) -> Zeroizing<[u8; 32]> {
-    subkey(kek.bytes(), &bind("wardroom/kek-wrap/v1", &[]))
+fn derive_wrap_key(unlock_key: &UnlockKey) -> Zeroizing<[u8; 32]> {
+    subkey(unlock_key.bytes(), &bind("wardroom/kek-wrap/v1", &[]))
 }
 
 /// Derives the key for the commitment, which is the MAC that ties a keyring file to its KEK.
-pub(crate) fn commitment_key(kek: &UnlockKey) -> Zeroizing<[u8; 32]> {
-    subkey(kek.bytes(), &bind("wardroom/kek-commit/v1", &[]))
+pub(crate) fn commitment_key(unlock_key: &UnlockKey) -> Zeroizing<[u8; 32]> {
+    subkey(unlock_key.bytes(), &bind("wardroom/kek-commit/v1", &[]))
 }
