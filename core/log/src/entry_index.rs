@@ -20,7 +20,7 @@ pub(crate) struct EntryIndex {
     /// has only those that are on the disk.
     pub(crate) marks: Marks,
     /// All entries that were neither purged nor truncated, in ascending order of their index.
-    entries: VecDeque<Slot>,
+    entries: VecDeque<IndexedEntry>,
     /// The payloads of the newest entries, as a cache. If there are N payloads, they belong to the last N elements of
     /// `entries`, in the same order.
     payloads: VecDeque<CachedPayload>,
@@ -46,7 +46,7 @@ pub(crate) struct EntryIndex {
 }
 
 /// What the in-memory index stores for one Raft entry. Keep this type small, because there are thousands of entries.
-pub(crate) struct Slot {
+pub(crate) struct IndexedEntry {
     pub(crate) index: u64,
     pub(crate) term: u64,
     /// Where the entry is stored, or `None` if it is not durable yet.
@@ -80,15 +80,15 @@ impl RecordPosition {
 
 impl EntryIndex {
     pub(crate) fn first_index(&self) -> Option<u64> {
-        self.entries.front().map(|slot| slot.index)
+        self.entries.front().map(|indexed| indexed.index)
     }
 
     pub(crate) fn last_index(&self) -> Option<u64> {
-        self.entries.back().map(|slot| slot.index)
+        self.entries.back().map(|indexed| indexed.index)
     }
 
     /// Iterates over the first live entry of each term, from the newest term to the oldest.
-    pub(crate) fn term_starts(&self) -> impl Iterator<Item = &Slot> {
+    pub(crate) fn term_starts(&self) -> impl Iterator<Item = &IndexedEntry> {
         let newest = self.term_start_before(self.entries.len());
         let starts = std::iter::successors(newest, |&start| self.term_start_before(start));
         starts.map(|start| &self.entries[start])
@@ -100,11 +100,14 @@ impl EntryIndex {
         let term = self.entries[last].term;
         // A binary search works because the terms of a Raft log never decrease. `min` keeps the result before `end`
         // even if they do, so that `term_starts` always ends.
-        Some(self.entries.partition_point(|slot| slot.term < term).min(last))
+        Some(self.entries.partition_point(|indexed| indexed.term < term).min(last))
     }
 
     /// Iterates over the live entries in a range of indices, each with its payload if that is cached.
-    pub(crate) fn range(&self, range: impl RangeBounds<u64>) -> impl Iterator<Item = (&Slot, Option<&Arc<[u8]>>)> {
+    pub(crate) fn range(
+        &self,
+        range: impl RangeBounds<u64>,
+    ) -> impl Iterator<Item = (&IndexedEntry, Option<&Arc<[u8]>>)> {
         let start = match range.start_bound() {
             Bound::Included(index) => self.first_position_from(*index),
             Bound::Excluded(index) => self.first_position_from(index.saturating_add(1)),
@@ -113,13 +116,13 @@ impl EntryIndex {
         self.entries
             .range(start..)
             .zip(start..)
-            .take_while(move |(slot, _)| range.contains(&slot.index))
-            .map(|(slot, position)| (slot, self.cached_payload(position).map(|cached| &cached.payload)))
+            .take_while(move |(indexed, _)| range.contains(&indexed.index))
+            .map(|(indexed, position)| (indexed, self.cached_payload(position).map(|cached| &cached.payload)))
     }
 
     /// Returns the position in `entries` of the first entry whose index is at least `index`.
     fn first_position_from(&self, index: u64) -> usize {
-        self.entries.partition_point(|slot| slot.index < index)
+        self.entries.partition_point(|indexed| indexed.index < index)
     }
 
     /// Returns the payload of the entry at `position` in `entries`, if it is cached.
@@ -166,12 +169,12 @@ impl EntryIndex {
     /// [`EntryIndex::mark_durable`] later.
     pub(crate) fn stage(&mut self, record: &Record) -> u64 {
         self.last_write_id += 1;
-        self.marks.apply(record);
+        self.marks.apply(record); // remembers the latest vote, commit mark and purge
         match record {
             Record::Vote(_) | Record::Committed(_) => {}
             Record::Entry { term, index, payload } => {
                 self.cached_bytes += payload.len();
-                self.entries.push_back(Slot { index: *index, term: *term, disk_position: None });
+                self.entries.push_back(IndexedEntry { index: *index, term: *term, disk_position: None });
                 self.payloads.push_back(CachedPayload { write_id: self.last_write_id, payload: Arc::clone(payload) });
             }
             Record::TruncateFrom(index) => self.truncate_from(*index),
@@ -184,6 +187,7 @@ impl EntryIndex {
     fn truncate_from(&mut self, index: u64) {
         let remaining_entries = self.first_position_from(index);
         let removed_entries = self.entries.len() - remaining_entries;
+        // The cached payloads belong to the newest entries, which are the ones that a truncation removes.
         let remaining_payloads = self.payloads.len().saturating_sub(removed_entries);
         self.entries.truncate(remaining_entries);
         self.drop_payloads(remaining_payloads..);
@@ -191,10 +195,11 @@ impl EntryIndex {
 
     /// Removes the entries with this index or a lower one, and their cached payloads.
     fn purge_up_to(&mut self, index: u64) {
-        let removed_entries = self.entries.partition_point(|slot| slot.index <= index);
+        let removed_entries = self.entries.partition_point(|indexed| indexed.index <= index);
         self.entries.drain(..removed_entries);
         self.entries.shrink_to(2 * self.entries.len());
 
+        // Only the newest entries have a cached payload, so payloads beyond the number of remaining entries are purged.
         let removed_payloads = self.payloads.len().saturating_sub(self.entries.len());
         self.drop_payloads(..removed_payloads);
     }
@@ -212,10 +217,10 @@ impl EntryIndex {
 
     /// Drops the oldest payloads until the cache is within its limit. Stops at a payload that is not durable yet,
     /// because it could not be read back from the disk.
-    pub(crate) fn evict(&mut self) {
+    pub(crate) fn evict_cached_payloads(&mut self) {
         while self.cached_bytes > self.cache_limit {
             let oldest_cached = self.entries.get(self.uncached_count());
-            let is_durable = oldest_cached.is_some_and(|slot| slot.disk_position.is_some());
+            let is_durable = oldest_cached.is_some_and(|indexed| indexed.disk_position.is_some());
             if !is_durable {
                 return;
             }

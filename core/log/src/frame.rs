@@ -49,7 +49,7 @@ pub(crate) struct DecryptedFrame {
     /// The length of the whole frame on disk.
     pub(crate) len: usize,
     /// The position in the log's MAC chain after this record, which is needed to decrypt the next one.
-    pub(crate) chain_end: ChainPosition,
+    pub(crate) mac_chain_end: ChainPosition,
 }
 
 /// Builds the part of the associated data that is the same for all records of a segment.
@@ -65,16 +65,16 @@ pub(crate) fn aad_prefix(identity: &Identity, header: &Header) -> Vec<u8> {
     out
 }
 
-/// Encrypts one record, appends its frame to `out`, and advances `chain_end` past it.
+/// Encrypts one record, appends its frame to `out`, and advances `mac_chain_end` past it.
 pub(crate) fn encrypt(
     out: &mut Vec<u8>,
     segment: &Segment,
-    chain_end: &mut ChainPosition,
+    mac_chain_end: &mut ChainPosition,
     kind: u8,
     plaintext: &[u8],
     random: &dyn Random,
 ) {
-    let seq = chain_end.seq + 1;
+    let seq = mac_chain_end.seq + 1;
     let len = u32::try_from(plaintext.len() + TAG_LEN).expect("records are checked against LEN_MAX before");
 
     let mut head = [0; HEAD_LEN];
@@ -87,18 +87,22 @@ pub(crate) fn encrypt(
     random.fill(&mut head[SEQ_IN_NONCE.end..]);
 
     let nonce = head[NONCE_AT..].first_chunk().expect("the head ends with the nonce");
-    let encrypted = segment.cipher.encrypt(nonce, &aad(segment, &head, &chain_end.chain), plaintext);
+    let encrypted = segment.cipher.encrypt(nonce, &aad(segment, &head, &mac_chain_end.chain), plaintext);
     let tag = &encrypted[plaintext.len()..];
-    *chain_end = ChainPosition { seq, chain: segment.cipher.chain(&chain_end.chain, &head, tag) };
+    *mac_chain_end = ChainPosition { seq, chain: segment.cipher.chain(&mac_chain_end.chain, &head, tag) };
     out.extend_from_slice(&head);
     out.extend_from_slice(&encrypted);
 }
 
-/// Decrypts the frame at the start of `bytes`. Fails unless it is the record that directly follows `chain_end`.
-pub(crate) fn decrypt(bytes: &[u8], segment: &Segment, chain_end: &ChainPosition) -> Result<DecryptedFrame, Damage> {
+/// Decrypts the frame at the start of `bytes`. Fails unless it is the record that directly follows `mac_chain_end`.
+pub(crate) fn decrypt(
+    bytes: &[u8],
+    segment: &Segment,
+    mac_chain_end: &ChainPosition,
+) -> Result<DecryptedFrame, Damage> {
     let head: &[u8; HEAD_LEN] = bytes.first_chunk().ok_or(Damage::RecordIncomplete)?;
     let len = read_length_field(bytes).ok_or(Damage::RecordLength)?;
-    let seq = chain_end.seq + 1;
+    let seq = mac_chain_end.seq + 1;
 
     let epoch_matches = head[EPOCH_FIELD] == segment.epoch.to_le_bytes();
     let seq_matches = head[SEQ_FIELD] == seq.to_le_bytes();
@@ -109,27 +113,27 @@ pub(crate) fn decrypt(bytes: &[u8], segment: &Segment, chain_end: &ChainPosition
 
     let encrypted = bytes[HEAD_LEN..].get(..len).ok_or(Damage::RecordIncomplete)?;
     let nonce = head[NONCE_AT..].first_chunk().expect("the head ends with the nonce");
-    let aad = aad(segment, head, &chain_end.chain);
+    let aad = aad(segment, head, &mac_chain_end.chain);
     let plaintext = segment.cipher.decrypt(nonce, &aad, encrypted).map_err(|_| Damage::RecordNotAuthentic)?;
 
     let tag = &encrypted[len - TAG_LEN..];
-    let chain = segment.cipher.chain(&chain_end.chain, head, tag);
+    let chain = segment.cipher.chain(&mac_chain_end.chain, head, tag);
     Ok(DecryptedFrame {
         kind: head[KIND_AT] & !BATCH_START,
         plaintext,
         len: HEAD_LEN + len,
-        chain_end: ChainPosition { seq, chain },
+        mac_chain_end: ChainPosition { seq, chain },
     })
 }
 
 /// Returns whether `bytes` are exactly one authentic record once the length field is set to match their size.
-/// `chain_end` is the position in the MAC chain after the previous record.
-pub(crate) fn is_intact_except_length(bytes: &[u8], segment: &Segment, chain_end: &ChainPosition) -> bool {
+/// `mac_chain_end` is the position in the MAC chain after the previous record.
+pub(crate) fn is_intact_except_length(bytes: &[u8], segment: &Segment, mac_chain_end: &ChainPosition) -> bool {
     let Some(len) = bytes.len().checked_sub(HEAD_LEN) else { return false };
     let Ok(len) = u32::try_from(len) else { return false };
     let mut repaired = bytes.to_vec();
     repaired[LENGTH_FIELD].copy_from_slice(&len.to_le_bytes());
-    decrypt(&repaired, segment, chain_end).is_ok()
+    decrypt(&repaired, segment, mac_chain_end).is_ok()
 }
 
 /// Reads the length field of the frame at the start of `bytes`, which counts the bytes after the head. Returns `None`

@@ -47,7 +47,7 @@ pub struct Log {
     pub(crate) segments: VecDeque<StoredSegment>,
     /// The offset in the current segment at which the next record is written.
     pub(crate) write_offset: u64,
-    pub(crate) chain_end: ChainPosition,
+    pub(crate) mac_chain_end: ChainPosition,
     /// The latest vote, commit mark and purge that have been written to the disk.
     pub(crate) marks: Marks,
     /// The file for the next segment, if it has been created ahead of time.
@@ -56,7 +56,7 @@ pub struct Log {
     /// after every batch while the disk is full.
     pub(crate) batches_until_retry: u32,
     /// Whether the duration of syncs is measured. It is off in simulations, which must not depend on real time.
-    pub(crate) measures_syncs: bool,
+    pub(crate) measures_sync_time: bool,
     /// The error that every write gets after a write or sync has failed.
     pub(crate) poisoned: Option<LogError>,
 }
@@ -65,18 +65,18 @@ pub struct Log {
 pub(crate) struct StoredSegment {
     pub(crate) segment: Arc<Segment>,
     /// The highest entry index that was written to the segment and not truncated, or `None` if there is none.
-    pub(crate) max_index: Option<u64>,
+    pub(crate) max_entry_index: Option<u64>,
     pub(crate) records: u64,
 }
 
 impl StoredSegment {
-    /// Updates `max_index` for a record that has been written: an entry raises it, and a truncation may lower it.
-    fn update_max_index(&mut self, record: &Record) {
+    /// Updates `max_entry_index` for a record that has been written: an entry raises it, and a truncation may lower it.
+    fn update_max_entry_index(&mut self, record: &Record) {
         match record {
-            Record::Entry { index, .. } => self.max_index = self.max_index.max(Some(*index)),
+            Record::Entry { index, .. } => self.max_entry_index = self.max_entry_index.max(Some(*index)),
             Record::TruncateFrom(first_removed) => {
                 let last_kept = first_removed.checked_sub(1);
-                self.max_index = self.max_index.min(last_kept);
+                self.max_entry_index = self.max_entry_index.min(last_kept);
             }
             Record::Vote(_) | Record::PurgeUpTo(_) | Record::Committed(_) => {}
         }
@@ -86,7 +86,7 @@ impl StoredSegment {
 /// A batch of records that is encrypted for the current end of the log, but not written yet.
 pub(crate) struct EncryptedBatch {
     bytes: Vec<u8>,
-    chain_end: ChainPosition,
+    mac_chain_end: ChainPosition,
     positions: Vec<RecordPosition>,
 }
 
@@ -121,7 +121,7 @@ impl Log {
                 let write_id = index.stage(record);
                 index.mark_durable(record, write_id, position);
             }
-            index.evict();
+            index.evict_cached_payloads();
         }
         self.maintain_segments();
         Ok(())
@@ -146,8 +146,8 @@ impl Log {
         let marks_and_records = marks.iter().chain(records.iter().copied());
         let plaintexts = marks_and_records.map(|record| {
             // A purge also stores which segments are still needed after it. Other records ignore this number.
-            let keep_from = self.oldest_segment_kept_by(record);
-            (record.kind(), record.encode(keep_from))
+            let first_kept_segment = self.oldest_segment_kept_by(record);
+            (record.kind(), record.encode(first_kept_segment))
         });
         let batch = self.encrypt_batch(plaintexts);
         let mut positions = self.write_batch(batch)?;
@@ -155,9 +155,9 @@ impl Log {
         positions.drain(..marks.len());
 
         for record in records {
-            self.marks.raise_keep_from(self.oldest_segment_kept_by(record));
+            self.marks.release_segments_before(self.oldest_segment_kept_by(record));
             self.marks.apply(record);
-            self.update_max_indices(record);
+            self.update_max_entry_indices(record);
         }
         self.index.lock().stats.records += records.len() as u64;
         Ok(positions)
@@ -168,15 +168,15 @@ impl Log {
         self.segments.back().expect("a log has a current segment")
     }
 
-    /// Updates `max_index` of the segments that `record` affects. A truncation affects all segments, and any other
-    /// record only the current one.
-    pub(crate) fn update_max_indices(&mut self, record: &Record) {
+    /// Updates `max_entry_index` of the segments that `record` affects. A truncation affects all segments, and any
+    /// other record only the current one.
+    pub(crate) fn update_max_entry_indices(&mut self, record: &Record) {
         if matches!(record, Record::TruncateFrom(_)) {
             for stored in &mut self.segments {
-                stored.update_max_index(record);
+                stored.update_max_entry_index(record);
             }
         } else if let Some(current) = self.segments.back_mut() {
-            current.update_max_index(record);
+            current.update_max_entry_index(record);
         }
     }
 
@@ -188,7 +188,7 @@ impl Log {
     /// Writes an encrypted batch, syncs it and updates the statistics. Returns the position of each record.
     pub(crate) fn write_batch(&mut self, batch: EncryptedBatch) -> Result<Vec<RecordPosition>, LogError> {
         let segment = Arc::clone(&self.current().segment);
-        let started_at = if self.measures_syncs { Some(Instant::now()) } else { None };
+        let started_at = if self.measures_sync_time { Some(Instant::now()) } else { None };
         if let Err(error) = segment.file.write_at(self.write_offset, &batch.bytes) {
             return Err(self.poison_unless_nothing_written(&segment, batch.bytes.len(), error));
         }
@@ -197,7 +197,7 @@ impl Log {
         let byte_count = batch.bytes.len() as u64;
         let record_count = batch.positions.len() as u64;
         self.write_offset += byte_count;
-        self.chain_end = batch.chain_end;
+        self.mac_chain_end = batch.mac_chain_end;
         let current = self.segments.back_mut().expect("a log has a current segment");
         current.records += record_count;
 
@@ -218,12 +218,12 @@ impl Log {
     /// Encrypts records, each given as its kind and its plaintext, into one batch for the current end of the log.
     pub(crate) fn encrypt_batch(&self, records: impl Iterator<Item = (u8, Vec<u8>)>) -> EncryptedBatch {
         let segment = &self.current().segment;
-        let mut batch = EncryptedBatch { bytes: Vec::new(), chain_end: self.chain_end, positions: Vec::new() };
+        let mut batch = EncryptedBatch { bytes: Vec::new(), mac_chain_end: self.mac_chain_end, positions: Vec::new() };
         for (kind, plaintext) in records {
             let kind = if batch.bytes.is_empty() { kind | BATCH_START } else { kind };
-            let chain_before = batch.chain_end;
+            let chain_before = batch.mac_chain_end;
             let start = batch.bytes.len();
-            frame::encrypt(&mut batch.bytes, segment, &mut batch.chain_end, kind, &plaintext, &*self.random);
+            frame::encrypt(&mut batch.bytes, segment, &mut batch.mac_chain_end, kind, &plaintext, &*self.random);
 
             let offset = self.write_offset + start as u64;
             let len = batch.bytes.len() - start;

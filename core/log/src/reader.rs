@@ -66,7 +66,7 @@ impl LogReader {
     /// log. The oldest term comes first.
     pub fn term_starts(&self, max_terms: usize) -> Vec<(u64, u64)> {
         let mut starts: Vec<_> =
-            self.lock().term_starts().take(max_terms).map(|slot| (slot.term, slot.index)).collect();
+            self.lock().term_starts().take(max_terms).map(|indexed| (indexed.term, indexed.index)).collect();
         starts.reverse();
         starts
     }
@@ -129,15 +129,15 @@ impl LogReader {
         let index = self.lock();
         let mut locations = Vec::new();
         let mut total_bytes = 0_usize;
-        for (slot, cached_payload) in index.range(range) {
+        for (indexed, cached_payload) in index.range(range) {
             let (location, len) = if let Some(payload) = cached_payload {
-                let entry = LogEntry { index: slot.index, term: slot.term, payload: Arc::clone(payload) };
+                let entry = LogEntry { index: indexed.index, term: indexed.term, payload: Arc::clone(payload) };
                 (EntryLocation::InMemory(entry), payload.len())
-            } else if let Some(position) = slot.disk_position
+            } else if let Some(position) = indexed.disk_position
                 && let Some(segment) = index.segments.get(&position.segment)
             {
                 let segment = Arc::clone(segment);
-                (EntryLocation::OnDisk { index: slot.index, segment, position }, position.len as usize)
+                (EntryLocation::OnDisk { index: indexed.index, segment, position }, position.len as usize)
             } else {
                 // The entry's segment has been removed.
                 continue;

@@ -42,7 +42,7 @@ pub(crate) struct Decoded {
     /// writes for its own use.
     pub(crate) record: Option<Record>,
     /// The number of the oldest segment that is still needed. Only records of the kinds `PURGE` and `KEEP` contain it.
-    pub(crate) keep_from: Option<u64>,
+    pub(crate) first_kept_segment: Option<u64>,
 }
 
 impl Record {
@@ -62,12 +62,12 @@ impl Record {
             Self::Vote(bytes) | Self::Committed(bytes) => bytes.len(),
             Self::Entry { payload, .. } => 2 * size_of::<u64>() + payload.len(), // term, index, payload
             Self::TruncateFrom(_) => size_of::<u64>(),
-            Self::PurgeUpTo(purged) => 2 * size_of::<u64>() + purged.id.len(), // index, `keep_from`, id
+            Self::PurgeUpTo(purged) => 2 * size_of::<u64>() + purged.id.len(), // index, `first_kept_segment`, id
         }
     }
 
-    /// Encodes the record's plaintext. `keep_from`, the oldest segment that is still needed, is stored only in a purge.
-    pub(crate) fn encode(&self, keep_from: u64) -> Vec<u8> {
+    /// Encodes the record's plaintext. Only a purge stores `first_kept_segment`, the oldest segment still needed.
+    pub(crate) fn encode(&self, first_kept_segment: u64) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.plaintext_len());
         match self {
             Self::Vote(bytes) | Self::Committed(bytes) => out.extend_from_slice(bytes),
@@ -79,7 +79,7 @@ impl Record {
             Self::TruncateFrom(index) => out.extend_from_slice(&index.to_le_bytes()),
             Self::PurgeUpTo(purged) => {
                 out.extend_from_slice(&purged.index.to_le_bytes());
-                out.extend_from_slice(&keep_from.to_le_bytes());
+                out.extend_from_slice(&first_kept_segment.to_le_bytes());
                 out.extend_from_slice(&purged.id);
             }
         }
@@ -88,7 +88,7 @@ impl Record {
 
     /// Decodes the plaintext of a record. Returns `None` if the kind is unknown, or the length is wrong for that kind.
     pub(crate) fn decode(kind: u8, plaintext: &[u8]) -> Option<Decoded> {
-        // An entry is `term u64 | index u64 | payload`, and a purge is `index u64 | keep_from u64 | id`.
+        // An entry is `term u64 | index u64 | payload`, and a purge is `index u64 | first_kept_segment u64 | id`.
         let record = match kind {
             VOTE => Self::Vote(plaintext.to_vec()),
             COMMITTED => Self::Committed(plaintext.to_vec()),
@@ -99,14 +99,14 @@ impl Record {
             },
             TRUNCATE if plaintext.len() == 8 => Self::TruncateFrom(u64_at(plaintext, 0)?),
             PURGE => Self::PurgeUpTo(Purged { index: u64_at(plaintext, 0)?, id: plaintext.get(16..)?.to_vec() }),
-            // The log writes this kind for its own use, so it has no `Record`. It contains only `keep_from`.
+            // The log writes this kind for its own use, so it has no `Record`. It contains only `first_kept_segment`.
             KEEP if plaintext.len() == 8 => {
-                return Some(Decoded { record: None, keep_from: u64_at(plaintext, 0) });
+                return Some(Decoded { record: None, first_kept_segment: u64_at(plaintext, 0) });
             }
             _ => return None,
         };
-        let keep_from = if kind == PURGE { u64_at(plaintext, 8) } else { None };
-        Some(Decoded { record: Some(record), keep_from })
+        let first_kept_segment = if kind == PURGE { u64_at(plaintext, 8) } else { None };
+        Some(Decoded { record: Some(record), first_kept_segment })
     }
 }
 
@@ -123,7 +123,7 @@ pub(crate) struct Marks {
     pub(crate) committed: Option<Vec<u8>>,
     pub(crate) purged: Option<Purged>,
     /// The number of the oldest segment that is still needed.
-    pub(crate) keep_from: u64,
+    pub(crate) first_kept_segment: u64,
 }
 
 impl Marks {
@@ -142,8 +142,8 @@ impl Marks {
     }
 
     /// Records that the segments before number `segment` are no longer needed.
-    pub(crate) fn raise_keep_from(&mut self, segment: u64) {
-        self.keep_from = self.keep_from.max(segment);
+    pub(crate) fn release_segments_before(&mut self, segment: u64) {
+        self.first_kept_segment = self.first_kept_segment.max(segment);
     }
 
     /// Returns the latest vote, purge and commit mark as records, so that they can be copied to the start of a new
@@ -180,11 +180,11 @@ mod tests {
             let plaintext = record.encode(9);
             assert_eq!(plaintext.len(), record.plaintext_len());
             let read = Record::decode(record.kind(), &plaintext).expect("round trip");
-            assert_eq!(read.keep_from, matches!(record, Record::PurgeUpTo(_)).then_some(9));
+            assert_eq!(read.first_kept_segment, matches!(record, Record::PurgeUpTo(_)).then_some(9));
             assert_eq!(read.record, Some(record));
         }
         let keep = Record::decode(KEEP, &9_u64.to_le_bytes()).expect("round trip");
-        assert_eq!((keep.record, keep.keep_from), (None, Some(9)));
+        assert_eq!((keep.record, keep.first_kept_segment), (None, Some(9)));
     }
 
     #[test]

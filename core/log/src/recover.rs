@@ -16,7 +16,7 @@ use crate::reader::LogReader;
 use crate::record::{Decoded, Marks, Record};
 use crate::segment::{HEADER_LEN, Header, SEGMENTS, Segment, has_valid_id_lengths, is_zero};
 use crate::segment_rollover::{PreparedSegment, prepare_segment};
-use crate::torn_write::{Expected, Tail, classify_tail};
+use crate::torn_write::{ExpectedRecord, Tail, classify_tail};
 
 /// The largest segment file that is read into memory. Real segments are far smaller.
 const SEGMENT_BYTES_MAX: u64 = 256 << 20;
@@ -88,11 +88,11 @@ pub(crate) fn open(
         index: LogReader::default(),
         segments: VecDeque::new(),
         write_offset: 0,
-        chain_end: ChainPosition { seq: 0, chain: [0; 32] },
+        mac_chain_end: ChainPosition { seq: 0, chain: [0; 32] },
         marks: Marks::default(),
         next_segment: None,
         batches_until_retry: 0,
-        measures_syncs: false,
+        measures_sync_time: false,
         poisoned: None,
     };
     log.index.lock().cache_limit = options.cache_bytes;
@@ -183,16 +183,16 @@ impl Log {
     /// interrupted its last batch, returns the offset just after the last nonzero byte of that batch.
     fn replay(&mut self, on_disk: &SegmentOnDisk, is_first: bool) -> Result<Option<usize>, RecoverError> {
         let segment = self.open_segment(on_disk, is_first)?;
-        self.segments.push_back(StoredSegment { segment: Arc::clone(&segment), max_index: None, records: 0 });
+        self.segments.push_back(StoredSegment { segment: Arc::clone(&segment), max_entry_index: None, records: 0 });
 
         // Read records until one fails to decrypt, which also happens at the regular end of the data.
         let mut offset = HEADER_LEN;
         let stop_reason = loop {
-            let frame = match frame::decrypt(&on_disk.bytes[offset..], &segment, &self.chain_end) {
+            let frame = match frame::decrypt(&on_disk.bytes[offset..], &segment, &self.mac_chain_end) {
                 Ok(frame) => frame,
                 Err(damage) => break damage,
             };
-            let position = RecordPosition::new(segment.number, offset as u64, frame.len, self.chain_end);
+            let position = RecordPosition::new(segment.number, offset as u64, frame.len, self.mac_chain_end);
             let Some(decoded) = Record::decode(frame.kind, &frame.plaintext) else {
                 return Err(on_disk.damaged(offset as u64, Damage::RecordKind));
             };
@@ -200,16 +200,16 @@ impl Log {
                 return Err(on_disk.damaged(offset as u64, Damage::EntryOutOfOrder));
             }
             self.apply_recovered(&decoded, position);
-            self.chain_end = frame.chain_end;
+            self.mac_chain_end = frame.mac_chain_end;
             offset += frame.len;
         };
         self.write_offset = offset as u64;
         self.index.lock().segments.insert(segment.number, Arc::clone(&segment));
 
         // Unused space and an interrupted write may follow the last valid record. Anything else is damage.
-        let expected = Expected { epoch: segment.epoch, seq: self.chain_end.seq + 1 };
+        let expected = ExpectedRecord { epoch: segment.epoch, seq: self.mac_chain_end.seq + 1 };
         let tail = classify_tail(&on_disk.bytes, offset, &expected, |end| {
-            frame::is_intact_except_length(&on_disk.bytes[offset..end], &segment, &self.chain_end)
+            frame::is_intact_except_length(&on_disk.bytes[offset..end], &segment, &self.mac_chain_end)
         });
         match tail {
             Tail::Clean => Ok(None),
@@ -221,7 +221,7 @@ impl Log {
     /// Opens a segment during recovery: authenticates its header, and checks that no records are missing between the
     /// previous segment and this one.
     ///
-    /// It also moves `chain_end` to the start of this segment, so that its first record can be decrypted.
+    /// It also moves `mac_chain_end` to the start of this segment, so that its first record can be decrypted.
     fn open_segment(&mut self, on_disk: &SegmentOnDisk, is_first: bool) -> Result<Arc<Segment>, RecoverError> {
         let header_bytes = on_disk.header().ok_or_else(|| on_disk.damaged(0, Damage::NoHeader))?;
         let header = Header::decode(header_bytes, on_disk.number, &self.identity)?;
@@ -241,8 +241,8 @@ impl Log {
 
         if is_first {
             // There is no earlier segment to compare with, so continue from the header's sequence number.
-            self.chain_end.seq = header.first_seq.saturating_sub(1);
-        } else if header.chain_before != self.chain_end.chain || header.first_seq != self.chain_end.seq + 1 {
+            self.mac_chain_end.seq = header.first_seq.saturating_sub(1);
+        } else if header.chain_before != self.mac_chain_end.chain || header.first_seq != self.mac_chain_end.seq + 1 {
             // Report the end of the previous segment's valid records, which is still in `write_offset`.
             return Err(RecoverError::Damaged {
                 segment: on_disk.number - 1,
@@ -250,7 +250,7 @@ impl Log {
                 why: Damage::RecordsMissing,
             });
         }
-        self.chain_end.chain = header_mac;
+        self.mac_chain_end.chain = header_mac;
         Ok(Arc::new(segment))
     }
 
@@ -267,25 +267,25 @@ impl Log {
         if let Some(current) = self.segments.back_mut() {
             current.records += 1;
         }
-        if let Some(keep_from) = decoded.keep_from {
-            self.marks.raise_keep_from(keep_from);
+        if let Some(first_kept_segment) = decoded.first_kept_segment {
+            self.marks.release_segments_before(first_kept_segment);
         }
 
-        // A record of the kind `KEEP` contains nothing but `keep_from`.
+        // A record of the kind `KEEP` contains nothing but `first_kept_segment`.
         let Some(record) = &decoded.record else { return };
-        self.marks.apply(record);
-        self.update_max_indices(record);
+        self.marks.apply(record); // remembers the latest vote, commit mark and purge
+        self.update_max_entry_indices(record);
 
         let mut index = self.index.lock();
         let write_id = index.stage(record);
         index.mark_durable(record, write_id, position);
-        index.evict();
+        index.evict_cached_payloads();
     }
 
     /// Checks that the oldest segment that the log still needs is on the disk.
     fn check_oldest_segment(&self) -> Result<(), RecoverError> {
-        // Segments are numbered from 1, and `keep_from` is 0 as long as no record has allowed removing one.
-        let oldest_needed = self.marks.keep_from.max(1);
+        // Segments are numbered from 1, and `first_kept_segment` is 0 as long as no record has allowed removing one.
+        let oldest_needed = self.marks.first_kept_segment.max(1);
         match self.segments.front() {
             Some(oldest) if oldest.segment.number <= oldest_needed => Ok(()),
             _ => Err(RecoverError::Missing { segment: oldest_needed }),

@@ -48,16 +48,16 @@ impl Log {
         }
 
         let has_old_segments = self.segments.iter().any(|stored| stored.segment.epoch != epoch);
-        let can_remove_more = self.oldest_needed_segment(self.marks.purged.as_ref()) > self.marks.keep_from;
-        // Segments may be removed only up to `keep_from`, and the keep batch raises that number durably. It also copies
-        // the latest vote, commit mark and purge under the new DEK, so an empty segment needs it in any case.
+        let can_remove_more = self.oldest_needed_segment(self.marks.purged.as_ref()) > self.marks.first_kept_segment;
+        // A segment may be removed only after the log has recorded that it is no longer needed. `write_keep_batch` does
+        // that. It also copies the latest vote, commit mark and purge under the new DEK, which an empty segment lacks.
         if has_old_segments && (self.is_segment_empty() || can_remove_more) {
             self.write_keep_batch()?;
         }
         self.remove_unneeded_segments();
 
         let old_segments = self.segments.iter().filter(|stored| stored.segment.epoch != epoch);
-        Ok(Rekeyed { epoch, last_index_under_old_key: old_segments.filter_map(|stored| stored.max_index).max() })
+        Ok(Rekeyed { epoch, last_index_under_old_key: old_segments.filter_map(|stored| stored.max_entry_index).max() })
     }
 
     /// Writes a record that says which segment is the oldest one still needed, so that older segments can be removed.
@@ -70,17 +70,19 @@ impl Log {
             self.start_next_segment(HEADER_LEN as u64 + batch_len, self.options.segment_bytes)?;
         }
 
-        let keep_from = self.oldest_needed_segment(self.marks.purged.as_ref()).max(self.marks.keep_from);
+        let first_kept_segment =
+            self.oldest_needed_segment(self.marks.purged.as_ref()).max(self.marks.first_kept_segment);
         let marks = self.marks.records();
-        let encoded_marks = marks.iter().map(|mark| (mark.kind(), mark.encode(keep_from)));
-        let keep_record = (KEEP, keep_from.to_le_bytes().to_vec());
+        let encoded_marks = marks.iter().map(|mark| (mark.kind(), mark.encode(first_kept_segment)));
+        let keep_record = (KEEP, first_kept_segment.to_le_bytes().to_vec());
         let batch = self.encrypt_batch(encoded_marks.chain([keep_record]));
         self.write_batch(batch)?;
-        self.marks.raise_keep_from(keep_from);
+        self.marks.release_segments_before(first_kept_segment);
         Ok(())
     }
 
-    /// Returns how many bytes [`Self::write_keep_batch`] would write.
+    /// Returns how many bytes [`Self::write_keep_batch`] would write: copies of the latest vote, commit mark and purge
+    /// (the marks), and a "keep" record with the number of the oldest segment that is still needed.
     fn keep_batch_len(&self) -> u64 {
         let marks_len: usize = self.marks.records().iter().map(|mark| FRAME_OVERHEAD + mark.plaintext_len()).sum();
         let keep_record_len = FRAME_OVERHEAD + size_of::<u64>();

@@ -93,9 +93,9 @@ impl Log {
         let header = Header {
             epoch: dek.epoch(),
             number: prepared.number,
-            first_seq: self.chain_end.seq + 1,
+            first_seq: self.mac_chain_end.seq + 1,
             id,
-            chain_before: self.chain_end.chain,
+            chain_before: self.mac_chain_end.chain,
             size: prepared.size,
         };
         let segment = Segment::new(&self.identity, &dek, &header, prepared.file, prepared.size);
@@ -107,9 +107,9 @@ impl Log {
         let segment = Arc::new(segment);
         self.index.lock().segments.insert(segment.number, Arc::clone(&segment));
         // The MAC chain that links the segment's records starts with the MAC of its header.
-        self.chain_end.chain = header_mac;
+        self.mac_chain_end.chain = header_mac;
         self.write_offset = HEADER_LEN as u64;
-        self.segments.push_back(StoredSegment { segment, max_index: None, records: 0 });
+        self.segments.push_back(StoredSegment { segment, max_entry_index: None, records: 0 });
         Ok(())
     }
 
@@ -137,7 +137,7 @@ impl Log {
     fn prepare_next_segment(&mut self) {
         let number = self.current().segment.number + 1;
         let prepared = prepare_segment(&*self.disk, number, self.options.segment_bytes);
-        // This matters only after a failure. After a success, there is no attempt until a new segment resets the count.
+        // Delay the next attempt, in case this one has failed. Starting a new segment cancels the delay.
         self.batches_until_retry = RETRY_AFTER_BATCHES;
         // Only a full disk matters here. Any other error is ignored for now; if it persists, it is reported when a
         // write needs the segment.
@@ -167,7 +167,8 @@ impl Log {
         let older_segments = self.segments.iter().take(self.segments.len() - 1);
         for stored in older_segments {
             let number = stored.segment.number;
-            if number >= self.marks.keep_from || remove_if_exists(&*self.disk, &SEGMENTS.path(number)).is_err() {
+            if number >= self.marks.first_kept_segment || remove_if_exists(&*self.disk, &SEGMENTS.path(number)).is_err()
+            {
                 break;
             }
             removed_numbers.push(number);
@@ -185,14 +186,15 @@ impl Log {
     /// record, returns 0, which means that it releases no segments.
     pub(crate) fn oldest_segment_kept_by(&self, record: &Record) -> u64 {
         let Record::PurgeUpTo(purged) = record else { return 0 };
-        self.oldest_needed_segment(Some(purged)).max(self.marks.keep_from)
+        self.oldest_needed_segment(Some(purged)).max(self.marks.first_kept_segment)
     }
 
     /// Returns the number of the oldest segment with an entry after `purged`, or of the current segment if there is
     /// no such entry. If `purged` is `None`, nothing has been purged, and any entry counts.
     pub(crate) fn oldest_needed_segment(&self, purged: Option<&Purged>) -> u64 {
         let purged_index = purged.map(|purged| purged.index);
-        let oldest_with_entries = self.segments.iter().find(|stored| stored.max_index > purged_index);
+        // `None` is less than any index, so a segment without entries never matches.
+        let oldest_with_entries = self.segments.iter().find(|stored| stored.max_entry_index > purged_index);
         oldest_with_entries.unwrap_or(self.current()).segment.number
     }
 }

@@ -16,7 +16,7 @@ use crate::segment::{field_at, has_valid_id_lengths, read_identity};
 
 /// The newest snapshot format that this build reads, and the one that it writes.
 pub const SNAPSHOT_FORMAT: u16 = 3;
-const FILES: NumberedFiles = NumberedFiles { dir: "snapshots", suffix: ".snap" };
+const SNAPSHOT_FILES: NumberedFiles = NumberedFiles { dir: "snapshots", suffix: ".snap" };
 const MAGIC: &[u8; 8] = b"WRDRSNAP";
 const FILE_BYTES_MAX: u64 = 16 << 30;
 /// The length of a chunk's plaintext. The last chunk may be shorter.
@@ -26,7 +26,7 @@ const OLD_CHUNK_LEN: usize = 64 << 10;
 const FIRST_FORMAT_WITH_SMALL_CHUNKS: u16 = 3;
 const FIRST_FORMAT_WITH_DATA_LEN: u16 = 2;
 /// How many bytes are written to the file, or returned to a reader, at a time. It is a multiple of both chunk lengths.
-const PIECE_LEN: usize = 64 << 10;
+const BYTES_PER_IO: usize = 64 << 10;
 /// A generous estimate of the space that a snapshot needs for its header and its metadata.
 const HEADER_AND_META_BYTES: u64 = 64 << 10;
 // The offsets of fields in the header; see `Snapshots::encode_header`.
@@ -67,7 +67,7 @@ impl Snapshots {
         if !has_valid_id_lengths(&identity) {
             return Err(SnapshotError::BadIdentity);
         }
-        disk.create_dir(FILES.dir).map_err(io_error("opening", NO_SNAPSHOT))?;
+        disk.create_dir(SNAPSHOT_FILES.dir).map_err(io_error("opening", NO_SNAPSHOT))?;
         let snapshots = Self { disk, identity, keyring, random };
         snapshots.remove_stale_files().map_err(io_error("opening", NO_SNAPSHOT))?;
         Ok(snapshots)
@@ -75,9 +75,9 @@ impl Snapshots {
 
     /// Durably removes every file in the directory except the newest snapshot.
     fn remove_stale_files(&self) -> io::Result<()> {
-        let mut stale_names = self.disk.list(FILES.dir)?;
-        if let Some(newest) = stale_names.iter().filter_map(|name| FILES.parse_number(name)).max() {
-            stale_names.retain(|name| FILES.parse_number(name) != Some(newest));
+        let mut stale_names = self.disk.list(SNAPSHOT_FILES.dir)?;
+        if let Some(newest) = stale_names.iter().filter_map(|name| SNAPSHOT_FILES.parse_number(name)).max() {
+            stale_names.retain(|name| SNAPSHOT_FILES.parse_number(name) != Some(newest));
         }
         if stale_names.is_empty() {
             return Ok(());
@@ -85,11 +85,11 @@ impl Snapshots {
 
         // The newest snapshot may only just have been renamed into place. Make that durable before removing the older
         // ones, so that a crash cannot leave the disk without any snapshot.
-        self.disk.sync_dir(FILES.dir)?;
+        self.disk.sync_dir(SNAPSHOT_FILES.dir)?;
         for name in &stale_names {
-            remove_if_exists(&*self.disk, &format!("{}/{name}", FILES.dir))?;
+            remove_if_exists(&*self.disk, &format!("{}/{name}", SNAPSHOT_FILES.dir))?;
         }
-        self.disk.sync_dir(FILES.dir)
+        self.disk.sync_dir(SNAPSHOT_FILES.dir)
     }
 
     /// Durably saves a snapshot in place of the previous one, and returns the size of its data in bytes. After an
@@ -104,7 +104,7 @@ impl Snapshots {
         };
 
         let mut data_len = 0;
-        write_file_with(&*self.disk, &FILES.path(number), |file| {
+        write_file_with(&*self.disk, &SNAPSHOT_FILES.path(number), |file| {
             data_len = self.write_encrypted(number, meta, encode, file)?;
             Ok(())
         })
@@ -120,7 +120,7 @@ impl Snapshots {
     /// that size, because a file system may report more free space than can really be used. Errors other than a full
     /// disk give `true`.
     pub fn has_space_for(&self, bytes: u64) -> bool {
-        let probe_path = format!("{}/room.tmp", FILES.dir);
+        let probe_path = format!("{}/room.tmp", SNAPSHOT_FILES.dir);
         // Each chunk gets an authentication tag. 1/64 of the data's size is a generous estimate for these.
         let space_for_tags = bytes / 64;
         let result = self.write_probe_file(&probe_path, bytes + space_for_tags + HEADER_AND_META_BYTES);
@@ -144,7 +144,7 @@ impl Snapshots {
         let Some(number) = self.numbers()?.last().copied() else {
             return Ok(None);
         };
-        let file = self.disk.open(&FILES.path(number)).map_err(io_error("reading", number))?;
+        let file = self.disk.open(&SNAPSHOT_FILES.path(number)).map_err(io_error("reading", number))?;
         let size = file.size().map_err(io_error("reading", number))?;
         if size > FILE_BYTES_MAX {
             return Err(SnapshotError::Io { doing: "reading", number, source: io::ErrorKind::FileTooLarge.into() });
@@ -156,7 +156,7 @@ impl Snapshots {
     pub fn epochs(&self) -> Result<Vec<u32>, SnapshotError> {
         let mut epochs = Vec::new();
         for number in self.numbers()? {
-            let file = self.disk.open(&FILES.path(number)).map_err(io_error("reading", number))?;
+            let file = self.disk.open(&SNAPSHOT_FILES.path(number)).map_err(io_error("reading", number))?;
             let size = file.size().map_err(io_error("reading", number))?;
             let header_bytes = read_header_bytes(&*file, size).map_err(io_error("reading", number))?;
             epochs.push(self.parse_header(number, &header_bytes)?.epoch);
@@ -166,7 +166,7 @@ impl Snapshots {
 
     /// Lists the numbers of the snapshots on the disk, in ascending order.
     fn numbers(&self) -> Result<Vec<u64>, SnapshotError> {
-        FILES.numbers(&*self.disk).map_err(io_error("listing", NO_SNAPSHOT))
+        SNAPSHOT_FILES.numbers(&*self.disk).map_err(io_error("listing", NO_SNAPSHOT))
     }
 
     /// Encrypts a snapshot into `file`, and returns the size of its data. The plaintext consists of the length of
@@ -273,13 +273,13 @@ struct SnapshotWriter<'a> {
     /// The plaintext of the chunk that is being filled.
     chunk: Vec<u8>,
     /// The number of the chunk that is being filled, counted from 0.
-    counter: u32,
+    chunk_number: u32,
 }
 
 impl<'a> SnapshotWriter<'a> {
     fn new(file: &'a dyn DiskFile, cipher: SnapshotCipher, header: Vec<u8>) -> Self {
         let buffer = header.clone();
-        Self { file, cipher, header, buffer, file_offset: 0, chunk: Vec::with_capacity(CHUNK_LEN), counter: 0 }
+        Self { file, cipher, header, buffer, file_offset: 0, chunk: Vec::with_capacity(CHUNK_LEN), chunk_number: 0 }
     }
 
     /// Appends `bytes` to the snapshot's plaintext.
@@ -289,7 +289,7 @@ impl<'a> SnapshotWriter<'a> {
             if self.chunk.len() == CHUNK_LEN {
                 let is_last = false;
                 self.encrypt_chunk(is_last);
-                if self.buffer.len() >= PIECE_LEN {
+                if self.buffer.len() >= BYTES_PER_IO {
                     self.flush()?;
                 }
             }
@@ -310,9 +310,9 @@ impl<'a> SnapshotWriter<'a> {
 
     /// Encrypts the current chunk into the buffer, and starts the next chunk.
     fn encrypt_chunk(&mut self, is_last: bool) {
-        let ciphertext = self.cipher.encrypt_chunk(self.counter, is_last, &self.header, &self.chunk);
+        let ciphertext = self.cipher.encrypt_chunk(self.chunk_number, is_last, &self.header, &self.chunk);
         self.buffer.extend_from_slice(&ciphertext);
-        self.counter += 1;
+        self.chunk_number += 1;
         self.chunk.clear();
     }
 
@@ -377,8 +377,8 @@ impl SnapshotReader {
 
     /// Decrypts every chunk, to check that the snapshot is not damaged.
     pub fn check(&self) -> Result<(), SnapshotError> {
-        for counter in 0..self.chunks.count() {
-            self.chunks.decrypt(counter)?;
+        for chunk_number in 0..self.chunks.count() {
+            self.chunks.decrypt(chunk_number)?;
         }
         Ok(())
     }
@@ -390,10 +390,10 @@ impl Iterator for SnapshotReader {
 
     fn next(&mut self) -> Option<Self::Item> {
         while !self.unread.is_empty() {
-            // End this read at a multiple of `PIECE_LEN`, which is also a chunk boundary. The next read then need not
-            // decrypt the same chunk again.
+            // End this read at a multiple of `BYTES_PER_IO`, which is also a chunk boundary. The next read then need
+            // not decrypt the same chunk again.
             let start = self.unread.start;
-            let end = (start + 1).next_multiple_of(PIECE_LEN as u64).min(self.unread.end);
+            let end = (start + 1).next_multiple_of(BYTES_PER_IO as u64).min(self.unread.end);
             self.unread.start = end;
 
             let mut piece = match self.chunks.read(start..end) {
@@ -449,14 +449,14 @@ impl Chunks {
 
         let mut offset = range.start;
         while offset < range.end {
-            let counter = offset / self.chunk_len;
-            let chunk = self.decrypt(counter)?;
-            let chunk_start = counter * self.chunk_len;
+            let chunk_number = offset / self.chunk_len;
+            let chunk = self.decrypt(chunk_number)?;
+            let chunk_start = chunk_number * self.chunk_len;
             let from = clamp_len(offset - chunk_start, chunk.len());
             let to = clamp_len(range.end - chunk_start, chunk.len());
             if from == to {
                 // The chunk ends before `offset`, so the range lies beyond the plaintext.
-                return Err(self.damaged(counter));
+                return Err(self.damaged(chunk_number));
             }
             plaintext.extend_from_slice(&chunk[from..to]);
             offset += (to - from) as u64;
@@ -469,21 +469,23 @@ impl Chunks {
         self.read(range)?.try_into().map_err(|_| damaged_snapshot(self.number))
     }
 
-    /// Reads and decrypts the chunk with the number `counter`.
-    fn decrypt(&self, counter: u64) -> Result<Vec<u8>, SnapshotError> {
+    /// Reads and decrypts one chunk of the file.
+    fn decrypt(&self, chunk_number: u64) -> Result<Vec<u8>, SnapshotError> {
         let encrypted_chunk_len = self.chunk_len + TAG_LEN as u64;
-        let start = self.header.len() as u64 + counter * encrypted_chunk_len;
+        let start = self.header.len() as u64 + chunk_number * encrypted_chunk_len;
         let end = (start + encrypted_chunk_len).min(self.file_size);
         let mut ciphertext = vec![0; usize::try_from(end.saturating_sub(start)).unwrap_or_default()];
         read_exact_at(&*self.file, start, &mut ciphertext).map_err(io_error("reading", self.number))?;
 
-        let nonce_counter = u32::try_from(counter).map_err(|_| self.damaged(counter))?;
+        let nonce_counter = u32::try_from(chunk_number).map_err(|_| self.damaged(chunk_number))?;
         let is_last = end == self.file_size;
-        self.cipher.decrypt_chunk(nonce_counter, is_last, &self.header, &ciphertext).map_err(|_| self.damaged(counter))
+        self.cipher
+            .decrypt_chunk(nonce_counter, is_last, &self.header, &ciphertext)
+            .map_err(|_| self.damaged(chunk_number))
     }
 
-    fn damaged(&self, counter: u64) -> SnapshotError {
-        SnapshotError::Damaged { number: self.number, chunk: u32::try_from(counter).unwrap_or(u32::MAX) }
+    fn damaged(&self, chunk_number: u64) -> SnapshotError {
+        SnapshotError::Damaged { number: self.number, chunk: u32::try_from(chunk_number).unwrap_or(u32::MAX) }
     }
 }
 

@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 /// The number of recent syncs that the percentiles cover.
-const WINDOW: usize = 512;
+const SAMPLES_MAX: usize = 512;
 
 /// The statistics of a log. The sync times are 0 in simulations, which do not measure time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -27,7 +27,7 @@ pub(crate) struct SyncTimes(VecDeque<u32>);
 
 impl SyncTimes {
     pub(crate) fn add(&mut self, duration: Duration) {
-        if self.0.len() == WINDOW {
+        if self.0.len() == SAMPLES_MAX {
             self.0.pop_front();
         }
         self.0.push_back(u32::try_from(duration.as_micros()).unwrap_or(u32::MAX));

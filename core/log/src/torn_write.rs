@@ -31,7 +31,7 @@ pub(crate) enum Tail {
 }
 
 /// The DEK epoch and the sequence number of the record that should follow the last valid one.
-pub(crate) struct Expected {
+pub(crate) struct ExpectedRecord {
     pub(crate) epoch: u32,
     pub(crate) seq: u64,
 }
@@ -44,7 +44,7 @@ pub(crate) struct Expected {
 pub(crate) fn classify_tail(
     bytes: &[u8],
     start: usize,
-    expected: &Expected,
+    expected: &ExpectedRecord,
     decrypts_if_ending_at: impl Fn(usize) -> bool,
 ) -> Tail {
     let tail = bytes.get(start..).unwrap_or_default();
@@ -129,7 +129,7 @@ fn has_missing_sector(bytes: &[u8], from: usize, to: usize) -> bool {
 /// - The start of a later batch. A batch is written only after the previous one is durable.
 /// - The very next record, at an offset other than `first_record_len`. That is the length that the invalid record
 ///   claims, so its length field was changed. With `None`, the length is unknown and this check is skipped.
-fn has_unexpected_record(data: &[u8], first_record_len: Option<usize>, expected: &Expected) -> bool {
+fn has_unexpected_record(data: &[u8], first_record_len: Option<usize>, expected: &ExpectedRecord) -> bool {
     let epoch = expected.epoch.to_le_bytes();
     for (offset, head) in data.windows(HEAD_PREFIX_LEN).enumerate() {
         let kind = head[KIND_AT];
@@ -155,7 +155,7 @@ mod tests {
     use super::*;
 
     fn classify(bytes: &[u8], at: usize) -> Tail {
-        classify_tail(bytes, at, &Expected { epoch: 1, seq: 5 }, |_| false)
+        classify_tail(bytes, at, &ExpectedRecord { epoch: 1, seq: 5 }, |_| false)
     }
 
     fn start_of_batch(seq: u64) -> Vec<u8> {
@@ -221,7 +221,7 @@ mod tests {
         assert_eq!(classify(&bytes, 600), Tail::Damaged);
         bytes[617..1024].fill(7); // now the record seems to continue into the sector of zeros
         assert_eq!(classify(&bytes, 600), Tail::Torn { end: 1024 });
-        let whole = classify_tail(&bytes, 600, &Expected { epoch: 1, seq: 5 }, |end| end == 1024);
+        let whole = classify_tail(&bytes, 600, &ExpectedRecord { epoch: 1, seq: 5 }, |end| end == 1024);
         assert_eq!(whole, Tail::Damaged);
         bytes[803..820].copy_from_slice(&start_of_batch(6));
         bytes[807] = VOTE; // the next record of the same batch, at another position than the length says

@@ -70,7 +70,7 @@ impl Writer {
         let (queue, messages) = mpsc::unbounded_channel();
         let reader = log.reader();
         // `Spawn::Task` is for simulations, which must not depend on real time.
-        log.measures_syncs = mode == Spawn::Thread;
+        log.measures_sync_time = mode == Spawn::Thread;
 
         let write_loop = run(log, messages);
         match mode {
@@ -224,7 +224,7 @@ fn commit(log: &mut Log, staged_records: &[StagedRecord]) -> Result<(), LogError
             for (staged, position) in staged_records.iter().zip(positions) {
                 index.mark_durable(&staged.record, staged.write_id, position);
             }
-            index.evict();
+            index.evict_cached_payloads();
             Ok(())
         }
         Err(error) => {

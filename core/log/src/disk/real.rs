@@ -16,7 +16,7 @@ use super::{Disk, DiskFile, check_path, parent_of};
 #[derive(Clone, Debug)]
 pub struct RealDisk {
     root: PathBuf,
-    is_full: Arc<AtomicBool>,
+    simulates_full_disk: Arc<AtomicBool>,
 }
 
 impl RealDisk {
@@ -24,17 +24,17 @@ impl RealDisk {
     pub fn new(root: impl Into<PathBuf>) -> io::Result<Self> {
         let root = root.into();
         DirBuilder::new().recursive(true).mode(0o700).create(&root)?;
-        Ok(Self { root, is_full: Arc::default() })
+        Ok(Self { root, simulates_full_disk: Arc::default() })
     }
 
-    /// Makes the disk simulate a full file system whenever `is_full` is set.
+    /// Makes the disk simulate a full file system whenever `simulates_full_disk` is set.
     #[must_use]
-    pub fn simulate_full_while(self, is_full: Arc<AtomicBool>) -> Self {
-        Self { is_full, ..self }
+    pub fn simulate_full_while(self, simulates_full_disk: Arc<AtomicBool>) -> Self {
+        Self { simulates_full_disk, ..self }
     }
 
     fn wrap_file(&self, file: File) -> Arc<dyn DiskFile> {
-        Arc::new(RealFile { file, is_full: Arc::clone(&self.is_full) })
+        Arc::new(RealFile { file, simulates_full_disk: Arc::clone(&self.simulates_full_disk) })
     }
 
     pub fn root(&self) -> &Path {
@@ -106,7 +106,7 @@ impl Disk for RealDisk {
 
 struct RealFile {
     file: File,
-    is_full: Arc<AtomicBool>,
+    simulates_full_disk: Arc<AtomicBool>,
 }
 
 impl DiskFile for RealFile {
@@ -120,7 +120,7 @@ impl DiskFile for RealFile {
 
     fn write_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         // Simulate a full disk, on which a file can be changed but cannot grow.
-        if self.is_full.load(Ordering::Relaxed) && offset + bytes.len() as u64 > self.size()? {
+        if self.simulates_full_disk.load(Ordering::Relaxed) && offset + bytes.len() as u64 > self.size()? {
             return Err(io::ErrorKind::StorageFull.into());
         }
         self.file.write_all_at(bytes, offset)
