@@ -162,7 +162,7 @@ fn starts_new_task_first(service: &Service) -> bool {
 ///
 /// When an update is undone, Docker immediately stops a task that the update has just started. If that could be the
 /// service's only running task, the service would go down, so wardroom waits.
-pub(crate) fn obstacle_to_undo(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
+pub(crate) fn obstacle_to_undoing_update(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
     if service.update_status.state != "updating" || starts_new_task_first(service) {
         return None;
     }
@@ -199,7 +199,7 @@ pub(crate) fn is_failing(docker: &EngineObjects, service: &Service) -> bool {
 /// Returns the running or paused update that a write to the service would disturb, if there is one.
 pub(crate) fn update_in_progress(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
     let state = service.update_status.state.as_str();
-    if let Some(author) = update_author(service) {
+    if let Some(author) = wardroom_update_author(service) {
         // The last update was wardroom's own. It is an obstacle only if the service is not stable yet, and if either
         // the rotation that made the update is still running, or Docker is still replacing tasks.
         let has_running_rotation =
@@ -226,7 +226,7 @@ pub(crate) fn may_roll_back(docker: &EngineObjects, service: &Service) -> bool {
     if update_in_progress(docker, service).is_some() {
         return true;
     }
-    let was_updated_by_wardroom = update_author(service).is_some();
+    let was_updated_by_wardroom = wardroom_update_author(service).is_some();
     was_updated_by_wardroom && !is_settled(docker, service)
 }
 
@@ -274,7 +274,7 @@ fn has_current_files(task: &Task, service: &Service) -> bool {
 ///
 /// `update_files` gives a label of the service a new value with every write, whereas other clients keep or drop the
 /// label. So if the label differs from the one in the previous spec, the last write was wardroom's.
-pub(crate) fn update_author(service: &Service) -> Option<&str> {
+pub(crate) fn wardroom_update_author(service: &Service) -> Option<&str> {
     let label = service.spec.labels.get(ROTATION_LABEL)?;
     let previous_spec = service.previous_spec.as_ref()?;
     if previous_spec.labels.get(ROTATION_LABEL) == Some(label) || service.update_status.is_rollback() {
@@ -285,7 +285,7 @@ pub(crate) fn update_author(service: &Service) -> Option<&str> {
 }
 
 /// Updates a service so that it mounts other versions of its secrets and configs. `author`, such as the id of a
-/// rotation, is recorded in a label, so that `update_author` can recognize this update later.
+/// rotation, is recorded in a label, so that `wardroom_update_author` can recognize this update later.
 ///
 /// `choose_change` receives the name and version of each file. Returns false without writing if the service was changed
 /// or removed since it was read.
@@ -297,8 +297,8 @@ pub(crate) async fn update_files(
 ) -> Result<bool, EngineError> {
     write_if_unchanged(engine, service, |spec| {
         change_files(spec, &choose_change);
-        // `update_author` needs the label to change with every write. Appending the service's version index ensures
-        // that, even if the same author writes twice.
+        // `wardroom_update_author` needs the label to change with every write. Appending the service's version index
+        // ensures that, even if the same author writes twice.
         spec["Labels"][ROTATION_LABEL] = Value::from(format!("{author} {}", service.version.index));
     })
     .await

@@ -24,7 +24,7 @@ const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(5);
 pub(crate) const HEARTBEAT_TIMEOUT_MS: i64 = 20_000;
 
 /// On a secret or config, this label contains the journal of the rotation to that version. On a service, it identifies
-/// the last update that wardroom has made; see `deployments::update_author`.
+/// the last update that wardroom has made; see `deployments::wardroom_update_author`.
 pub(crate) const ROTATION_LABEL: &str = "com.wardroom.rotation";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -36,7 +36,8 @@ pub(crate) enum Phase {
     Erasing,
     Done,
     /// The services are being moved back to their previous version.
-    Back,
+    #[serde(rename = "back")]
+    RollingBack,
     RolledBack,
 }
 
@@ -46,10 +47,11 @@ pub(crate) struct RotatedService {
     pub(crate) id: String,
     pub(crate) name: String,
     /// The version that each file had before the rotation, by file name. A rollback restores these versions.
-    pub(crate) files: BTreeMap<String, VersionName>,
+    #[serde(rename = "files")]
+    pub(crate) previous_versions: BTreeMap<String, VersionName>,
     /// How many times the rotation has updated the service. Starts again at 0 if another client overwrites the update.
-    #[serde(default)]
-    pub(crate) updates: u32,
+    #[serde(default, rename = "updates")]
+    pub(crate) update_count: u32,
     /// Whether the service was already failing when it got the new version.
     #[serde(default)]
     pub(crate) was_failing: bool,
@@ -59,12 +61,12 @@ pub(crate) struct RotatedService {
 }
 
 impl RotatedService {
-    pub(crate) fn new(service: &Service, files: BTreeMap<String, VersionName>) -> Self {
+    pub(crate) fn new(service: &Service, previous_versions: BTreeMap<String, VersionName>) -> Self {
         Self {
             id: service.id.clone(),
             name: service.spec.name.clone(),
-            files,
-            updates: 0,
+            previous_versions,
+            update_count: 0,
             was_failing: false,
             has_settled: false,
         }
@@ -80,7 +82,7 @@ pub struct Progress {
     pub needs_operator: bool,
 }
 
-/// The progress of one rotation. The field names must not change, because other releases read the stored JSON.
+/// The progress of one rotation. The names in the stored JSON must not change, because other releases read it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Journal {
     pub(crate) id: String,
@@ -90,11 +92,14 @@ pub(crate) struct Journal {
     pub(crate) services: Vec<RotatedService>,
     pub(crate) phase: Phase,
     /// Whether to delete the previous version once no container has it.
-    pub(crate) erases: bool,
+    #[serde(rename = "erases")]
+    pub(crate) erases_old: bool,
     /// Why the rotation is rolled back, or why the previous version was not deleted. Empty if nothing went wrong.
-    pub(crate) why: String,
+    #[serde(rename = "why")]
+    pub(crate) failure_reason: String,
     /// Who started the rotation, as `user@host`.
-    pub(crate) by: String,
+    #[serde(rename = "by")]
+    pub(crate) started_by: String,
     pub(crate) began_ms: i64,
     pub(crate) ended_ms: i64,
     pub(crate) is_config: bool,
@@ -117,7 +122,7 @@ impl Journal {
     /// Whether the rollback cannot finish, because Docker has refused to give a service its earlier version again.
     /// Later rotations do not wait for a rotation that is stuck like this.
     pub(crate) fn is_stuck(&self) -> bool {
-        self.phase == Phase::Back && StuckRollback::parse(&self.why).is_some()
+        self.phase == Phase::RollingBack && StuckRollback::parse(&self.failure_reason).is_some()
     }
 
     /// Whether the rotation is neither over nor stuck.
@@ -127,7 +132,7 @@ impl Journal {
 
     /// Whether the rotation is being rolled back, or has been.
     pub(crate) fn is_rollback(&self) -> bool {
-        matches!(self.phase, Phase::Back | Phase::RolledBack)
+        matches!(self.phase, Phase::RollingBack | Phase::RolledBack)
     }
 
     /// Whether the rotation is unfinished, and its rollback would return a service to this version.
@@ -135,14 +140,14 @@ impl Journal {
         if self.is_over() {
             return false;
         }
-        let mut previous_versions = self.services.iter().flat_map(|service| service.files.values());
+        let mut previous_versions = self.services.iter().flat_map(|service| service.previous_versions.values());
         self.from.id == version_id || previous_versions.any(|version| version.id == version_id)
     }
 
-    /// Returns Docker's id of the version that the service should have: `new_id`, or in a rollback its previous
-    /// version.
+    /// Returns Docker's id of the version that the service should have. That is `new_id`, except in a rollback, where
+    /// it is the version that the first of the service's rotated files had before, if the journal has recorded one.
     pub(crate) fn target_version_id<'a>(&self, service: &'a RotatedService, new_id: &'a str) -> &'a str {
-        match service.files.values().next() {
+        match service.previous_versions.values().next() {
             Some(previous_version) if self.is_rollback() => &previous_version.id,
             _ => new_id,
         }

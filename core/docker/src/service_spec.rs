@@ -21,29 +21,29 @@ pub(crate) const AS_SENT_LABEL: &str = "com.wardroom.docker.spec";
 /// The result is built on top of `spec`, in which the caller passes the settings that only wardroom has. Settings that
 /// Docker has too must be unset in it. `to_grant` converts each reference to a secret or config.
 pub(crate) fn from_docker(
-    docker: &WithRaw<objects::ServiceSpec>,
+    docker_spec: &WithRaw<objects::ServiceSpec>,
     mut spec: ServiceSpec,
     to_grant: &dyn Fn(&Reference) -> Grant,
 ) -> ServiceSpec {
-    let container = &docker.task_template.container_spec;
-    let mode = &docker.mode;
-    settings::read(SETTINGS, &docker.raw, &mut spec);
-    spec.name.clone_from(&docker.name);
+    let container = &docker_spec.task_template.container_spec;
+    let mode = &docker_spec.mode;
+    settings::read(SETTINGS, &docker_spec.raw, &mut spec);
+    spec.name.clone_from(&docker_spec.name);
     spec.global = mode.global.is_some() || mode.global_job.is_some();
     spec.replicas = task_count(mode);
     spec.grants = container.references().map(to_grant).collect();
-    if let Some(config) = &docker.update_config {
+    if let Some(config) = &docker_spec.update_config {
         apply_update_config(config, spec.update.get_or_insert_with(RollSettings::docker_default));
     }
-    if let Some(config) = &docker.rollback_config {
+    if let Some(config) = &docker_spec.rollback_config {
         apply_update_config(config, spec.rollback.get_or_insert_with(RollSettings::docker_default));
     }
 
     let run = spec.run.get_or_insert_default();
     run.set_executor(Executor::Container);
-    run.force = docker.task_template.force_update;
+    run.force = docker_spec.task_template.force_update;
     run.mounts = container.mounts.iter().map(read_mount).collect();
-    run.ports = docker.endpoint_spec.ports.iter().map(read_port).collect();
+    run.ports = docker_spec.endpoint_spec.ports.iter().map(read_port).collect();
     run.options.get_or_insert_default().job = mode.is_job();
 
     settings::normalize(&mut spec);
@@ -158,7 +158,7 @@ pub(crate) fn to_docker_without_defaults(spec: &ServiceSpec) -> Value {
 /// Converts the spec into Docker's JSON. `omitted_policies` are the JSON paths of the policies to leave out.
 pub(crate) fn to_docker(spec: &ServiceSpec, omitted_policies: &[&str]) -> Value {
     let run = spec.run.clone().unwrap_or_default();
-    let mut docker = json!({
+    let mut docker_json = json!({
         "Name": spec.name,
         "Labels": {},
         "TaskTemplate": {
@@ -176,7 +176,7 @@ pub(crate) fn to_docker(spec: &ServiceSpec, omitted_policies: &[&str]) -> Value 
     visible_spec.labels.remove(AS_SENT_LABEL);
     let included_settings =
         SETTINGS.iter().filter(|setting| !omitted_policies.iter().any(|policy| setting.field.starts_with(policy)));
-    settings::write(included_settings, &mut visible_spec, &mut docker);
+    settings::write(included_settings, &mut visible_spec, &mut docker_json);
 
     let (configs, secrets): (Vec<&Grant>, _) =
         spec.grants.iter().partition(|grant| grant.secret_name.starts_with(CONFIG_PREFIX));
@@ -191,10 +191,10 @@ pub(crate) fn to_docker(spec: &ServiceSpec, omitted_policies: &[&str]) -> Value 
         ("/TaskTemplate/ContainerSpec/Configs", references_json("Config", &configs)),
     ] {
         if !list.is_empty() {
-            *settings::field_mut(&mut docker, path) = list.into();
+            *settings::field_mut(&mut docker_json, path) = list.into();
         }
     }
-    docker
+    docker_json
 }
 
 fn mode_json(spec: &ServiceSpec) -> Value {

@@ -27,7 +27,14 @@ fn name(id: &str) -> VersionName {
 
 fn web() -> RotatedService {
     let files = [("pw".into(), name("old"))].into();
-    RotatedService { id: "s1".into(), name: "web".into(), files, updates: 0, was_failing: false, has_settled: false }
+    RotatedService {
+        id: "s1".into(),
+        name: "web".into(),
+        previous_versions: files,
+        update_count: 0,
+        was_failing: false,
+        has_settled: false,
+    }
 }
 
 pub(crate) fn journal(phase: Phase) -> Journal {
@@ -37,9 +44,9 @@ pub(crate) fn journal(phase: Phase) -> Journal {
         from_number: 1,
         services: vec![web()],
         phase,
-        erases: false,
-        why: String::new(),
-        by: "vm".into(),
+        erases_old: false,
+        failure_reason: String::new(),
+        started_by: "vm".into(),
         began_ms: 1,
         is_config: false,
         waiting: None,
@@ -197,7 +204,7 @@ fn a_service_keeps_an_earlier_version_beside_the_current_one() {
         snapshot.docker.secrets = list(&[secret("old", "1"), secret("new", "2")]);
         let secret = snapshot.secret("db").unwrap_or_else(|no| panic!("{no}"));
         let services = plan_rotation(&snapshot, &secret, false).services;
-        services.into_iter().flat_map(|moved| moved.files.into_keys()).collect()
+        services.into_iter().flat_map(|moved| moved.previous_versions.into_keys()).collect()
     };
     assert_eq!(moved(&spec), ["pw"], "an earlier version alone is replaced");
     let current = json!({ "SecretID": "new", "SecretName": "db_v2", "File": { "Name": "key" } });

@@ -18,15 +18,15 @@ use crate::service_spec::{AS_SENT_LABEL, to_docker, to_docker_without_defaults};
 const LABELS_BYTES: usize = 64 * 1024;
 
 /// Fragments of a service spec in Docker's JSON format. The key is the fragment's path, such as `/EndpointSpec/Ports`.
-type Parts = BTreeMap<String, Value>;
+type SpecPartsByPath = BTreeMap<String, Value>;
 
 /// Saves whatever was lost or changed when the client's JSON, `sent`, was converted to `spec`. The lost parts go into a
 /// label of `spec`, so that they can be restored when a client reads the service. Nothing is saved if that label would
 /// make the service's labels too large for the managers.
-pub(super) fn store_differences(spec: &mut ServiceSpec, sent: &Value) {
+pub(super) fn save_lost_parts_in_label(spec: &mut ServiceSpec, sent: &Value) {
     spec.labels.remove(AS_SENT_LABEL);
     let converted = to_docker_without_defaults(spec);
-    let mut parts = Parts::new();
+    let mut parts = SpecPartsByPath::new();
     collect_differences(&without_unset_fields(sent), &without_unset_fields(&converted), "", &mut parts);
 
     let label = serde_json::to_string(&parts).unwrap_or_default();
@@ -39,48 +39,48 @@ pub(super) fn store_differences(spec: &mut ServiceSpec, sent: &Value) {
 
 /// Returns the spec in Docker's format, as the client has sent it.
 pub(super) fn spec_as_sent(spec: &ServiceSpec) -> Value {
-    let mut docker = with_stored_parts(spec);
+    let mut docker_json = to_docker_with_saved_parts(spec);
     // An earlier release of wardroom may have stored a DNS server that is not an IP address. Docker's client would fail
     // to parse the whole response because of it, so such entries are dropped.
-    if let Some(Value::Array(servers)) = docker.pointer_mut("/TaskTemplate/ContainerSpec/DNSConfig/Nameservers") {
+    if let Some(Value::Array(servers)) = docker_json.pointer_mut("/TaskTemplate/ContainerSpec/DNSConfig/Nameservers") {
         servers.retain(|server| server.as_str().is_some_and(wardroom_api::spec::mistakes::is_address));
     }
     // Docker returns the failure ratio even if it is zero.
     for policy in ["UpdateConfig", "RollbackConfig"] {
-        if let Some(Value::Object(fields)) = docker.get_mut(policy) {
+        if let Some(Value::Object(fields)) = docker_json.get_mut(policy) {
             fields.entry("MaxFailureRatio").or_insert(0.into());
         }
     }
-    docker
+    docker_json
 }
 
 /// Returns the spec as the client has sent it, with defaults for what it omitted from the restart, update and rollback
 /// policies.
 pub(super) fn spec_with_defaults(spec: &ServiceSpec) -> Value {
-    let mut docker = spec_as_sent(spec);
+    let mut docker_json = spec_as_sent(spec);
     let omitted_policies = [];
     let complete_spec = to_docker(spec, &omitted_policies);
     for path in POLICIES {
         let mut policy = complete_spec.pointer(path).cloned().unwrap_or_default();
-        if let Some(Value::Object(sent_fields)) = docker.pointer(path)
+        if let Some(Value::Object(sent_fields)) = docker_json.pointer(path)
             && let Value::Object(fields) = &mut policy
         {
             fields.extend(sent_fields.clone());
         }
-        set_field(&mut docker, path, policy);
+        set_field(&mut docker_json, path, policy);
     }
-    docker
+    docker_json
 }
 
-/// Converts the spec into Docker's format, and restores the parts of the client's JSON that `store_differences` has
-/// saved in a label.
+/// Converts the spec into Docker's format, and restores the parts of the client's JSON that `save_lost_parts_in_label`
+/// has saved in a label.
 ///
 /// A saved part is out of date if somebody has changed that setting since. Each part is therefore restored only if it
 /// does not change the meaning of the spec.
-fn with_stored_parts(spec: &ServiceSpec) -> Value {
+fn to_docker_with_saved_parts(spec: &ServiceSpec) -> Value {
     let converted = to_docker_without_defaults(spec);
     let Some(label) = spec.labels.get(AS_SENT_LABEL) else { return converted };
-    let Ok(parts) = serde_json::from_str::<Parts>(label) else { return converted };
+    let Ok(parts) = serde_json::from_str::<SpecPartsByPath>(label) else { return converted };
 
     let current_meaning = normal_form(&converted);
     let mut result = converted.clone();
@@ -95,9 +95,9 @@ fn with_stored_parts(spec: &ServiceSpec) -> Value {
 }
 
 /// Converts Docker's spec into wardroom's and back. Two specs with the same meaning have the same normal form.
-fn normal_form(docker: &Value) -> Value {
+fn normal_form(docker_json: &Value) -> Value {
     let old_spec = None;
-    let mut spec = parse_spec(docker, old_spec);
+    let mut spec = parse_spec(docker_json, old_spec);
     // The publish mode makes no difference, because wardroom publishes every port on the task's host.
     if let Some(run) = &mut spec.run {
         for port in &mut run.ports {
@@ -117,7 +117,7 @@ fn set_field(spec: &mut Value, path: &str, value: Value) {
 
 /// Adds to `parts` every value in `sent` that differs from the value at the same path in `converted`. Arrays are
 /// compared as a whole. `path` is the JSON path of the two values, and is empty for the whole spec.
-fn collect_differences(sent: &Value, converted: &Value, path: &str, parts: &mut Parts) {
+fn collect_differences(sent: &Value, converted: &Value, path: &str, parts: &mut SpecPartsByPath) {
     if let (Value::Object(sent_fields), Value::Object(converted_fields)) = (sent, converted) {
         for (name, sent_value) in sent_fields {
             // Two fields are not saved. `Networks` may hold names, but Docker always returns networks by id. And a key
@@ -187,7 +187,7 @@ mod tests {
 
     fn stored_spec(sent: &Value) -> ServiceSpec {
         let mut spec = parse_spec(sent, None);
-        store_differences(&mut spec, sent);
+        save_lost_parts_in_label(&mut spec, sent);
         spec
     }
 

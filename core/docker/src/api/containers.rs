@@ -182,17 +182,18 @@ pub(super) async fn handle(
         (&Method::GET, ["images", .., "json"]) => {}
         (&Method::GET, ["containers", "json"]) => return list(request, client, engine).await,
         (&Method::GET, ["containers", id, "logs"]) => {
-            let task_id = require_task(id, client, engine).await?;
+            let task_id = require_accessible_task(id, client, engine).await?;
             return logs::of_task(request, &task_id, client).await;
         }
         (&Method::GET, ["containers", id, "json" | "top" | "stats"])
         | (&Method::POST, ["containers", id, "resize" | "wait"]) => {
-            require_task(id, client, engine).await?;
+            require_accessible_task(id, client, engine).await?;
         }
         (&Method::POST, ["containers", id, "exec"]) => {
-            let task_id = require_task(id, client, engine).await?;
+            let task_id = require_accessible_task(id, client, engine).await?;
             let exec = WithRaw::<ExecRequest>::new(parse_body(request)?);
-            // The audit log gets only the name of the program, because the arguments may contain a password.
+            // `EnterTaskRequest` records the exec in the audit log. It gets only the name of the program, because the
+            // arguments may contain a password.
             let program = exec.cmd.first().cloned().unwrap_or_default();
             // Forward the JSON as it was parsed here, not the original bytes. Docker ignores the case of field names,
             // so a body with both `Cmd` and `cmd` could otherwise run a different command than the audit log shows.
@@ -201,7 +202,7 @@ pub(super) async fn handle(
         }
         (&Method::GET, ["exec", id, "json"]) | (&Method::POST, ["exec", id, "start" | "resize"]) => {
             let exec: InspectedExec = engine.read(&format!("/exec/{id}/json")).await?;
-            require_task(&exec.container_id, client, engine).await?;
+            require_accessible_task(&exec.container_id, client, engine).await?;
         }
         _ => {
             let text = "containers in this cluster are tasks of services: change the service, or use the node's Docker \
@@ -274,7 +275,7 @@ async fn accessible_task_ids(client: &Client) -> Result<Vec<String>, ErrorRespon
 }
 
 /// Returns the id of the container's task, if the caller can access it. Any other container is reported as missing.
-async fn require_task(container: &str, client: &Client, engine: &Engine) -> Result<String, ErrorResponse> {
+async fn require_accessible_task(container: &str, client: &Client, engine: &Engine) -> Result<String, ErrorResponse> {
     let inspected: InspectedContainer = engine.read(&format!("/containers/{container}/json")).await?;
     let task_id = task_id(&inspected.config.labels);
     if accessible_task_ids(client).await?.contains(&task_id) {

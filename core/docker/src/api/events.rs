@@ -38,7 +38,7 @@ pub(super) async fn handle(request: &ApiRequest, client: &Client) -> ApiResult {
     let kinds = [Kind::Service, Kind::Secret, Kind::Node, Kind::Cluster];
     let with_managers = false;
     let mut feed = WatchFeed::new(client.clone(), &kinds, with_managers);
-    let mut objects = Objects::default();
+    let mut objects = KnownActors::default();
     while !objects.has_snapshot {
         match feed.next_event().await {
             FeedEvent::Connected => {}
@@ -75,7 +75,7 @@ fn time_until(until: &str, now_ms: i64) -> Option<Duration> {
 /// The state of one client's stream of events.
 struct EventStream {
     feed: WatchFeed,
-    objects: Objects,
+    objects: KnownActors,
     filters: Filters,
     /// When the client wants the stream to end.
     deadline: Option<Instant>,
@@ -209,13 +209,13 @@ fn node_actor(node: &Node) -> Actor {
 /// The last known state of the services, secrets, nodes and networks. Each update from the cluster is compared with
 /// this state, and every difference becomes an event.
 #[derive(Default)]
-struct Objects {
+struct KnownActors {
     /// The actor of each object, by the object's id.
     actors: BTreeMap<String, Actor>,
     has_snapshot: bool,
 }
 
-impl Objects {
+impl KnownActors {
     /// Applies a message from the cluster, and returns an event for each change. The first snapshot causes no events.
     fn apply(&mut self, message: WatchMessage) -> Vec<Event> {
         match message.body {
@@ -374,7 +374,7 @@ mod tests {
 
     #[test]
     fn changes_become_dockers_events() {
-        let mut objects = Objects::default();
+        let mut objects = KnownActors::default();
         assert_eq!(objects.apply(snapshot(vec![service(1, 1)])), [], "the first snapshot is no change");
         let put = change::Action::Put;
         let key = ObjectKey { kind: Kind::Service.into(), id: "s1".into() };
@@ -406,7 +406,7 @@ mod tests {
                 names.iter().map(|name| ClusterNetwork { name: (*name).into(), ..ClusterNetwork::default() });
             Cluster { id: "c".into(), networks: networks.collect(), ..Cluster::default() }.into()
         };
-        let mut objects = Objects::default();
+        let mut objects = KnownActors::default();
         objects.apply(snapshot(vec![service(1, 1), cluster(&["a"])]));
         let events = objects
             .apply(changes(vec![change::Action::Put(cluster(&["a", "b"])), change::Action::Put(cluster(&["b"]))]));
@@ -415,7 +415,7 @@ mod tests {
 
     #[test]
     fn changes_during_a_lost_connection_are_reported_too() {
-        let mut objects = Objects::default();
+        let mut objects = KnownActors::default();
         objects.apply(snapshot(vec![service(1, 1), secret("db", 1)]));
         let events = objects.apply(snapshot(vec![service(1, 4), secret("key", 1)]));
         let seen: Vec<_> = events.iter().map(|event| (event.id.as_str(), event.action)).collect();
@@ -424,7 +424,7 @@ mod tests {
 
     #[test]
     fn filters_are_applied_as_in_docker() {
-        let mut objects = Objects::default();
+        let mut objects = KnownActors::default();
         objects.apply(snapshot(Vec::new()));
         let event = objects.apply(changes(vec![change::Action::Put(service(1, 1))])).remove(0);
         let matches = |query: &str| event.matches(&parse_filters(query).ok().unwrap());

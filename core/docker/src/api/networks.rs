@@ -16,7 +16,7 @@ use wardroom_engine::json;
 use wardroom_engine::settings::{self, NETWORK, NETWORK_USE, SUBNET};
 
 use super::request::Filters;
-use super::routes::{ApiResult, check_reference, find, list_all, ok, parse_body};
+use super::routes::{ApiResult, find, list_all, ok, parse_body, refuse_short_id_prefix};
 use super::{ApiRequest, ErrorResponse, json_response, response};
 use crate::names::{STACK_LABEL, id_from_name};
 use crate::objects;
@@ -28,7 +28,7 @@ const PREDEFINED: [&str; 3] = ["bridge", "host", "none"];
 ///
 /// `docker stack rm` needs this. It lists the stack's networks, removes the services, and then removes each network. A
 /// network that was defined inside those services has vanished with them by then, and the command would fail.
-static LISTED_IDS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
+static IDS_SHOWN_TO_CLIENTS: Mutex<BTreeSet<String>> = Mutex::new(BTreeSet::new());
 
 /// All networks by name. The value is `None` if the cluster has no definition of the network, because it is local to
 /// each node's Docker Engine, like `bridge` or `host`.
@@ -52,8 +52,8 @@ struct Ipam {
     config: Vec<Value>,
 }
 
-fn listed_ids() -> MutexGuard<'static, BTreeSet<String>> {
-    LISTED_IDS.lock().unwrap_or_else(PoisonError::into_inner)
+fn ids_shown_to_clients() -> MutexGuard<'static, BTreeSet<String>> {
+    IDS_SHOWN_TO_CLIENTS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
 async fn fetch_networks(client: &Client) -> Result<Networks, ErrorResponse> {
@@ -63,7 +63,7 @@ async fn fetch_networks(client: &Client) -> Result<Networks, ErrorResponse> {
 }
 
 /// Combines Docker's predefined networks, the networks that services use or define, and those that clients have
-/// created.
+/// created. A network that is known only by its name maps to `None`.
 fn collect_networks(services: Vec<Service>, created_networks: Vec<ClusterNetwork>) -> Networks {
     let mut networks: Networks = PREDEFINED.map(|name| (name.to_owned(), None)).into();
     for spec in services.into_iter().filter_map(|service| service.spec) {
@@ -109,12 +109,12 @@ pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Clie
 fn resolve_name(request: &ApiRequest, networks: &Networks, reference: &str) -> Result<String, ErrorResponse> {
     let ids_and_names: Vec<(String, String)> = networks.keys().map(|name| (id_from_name(name), name.clone())).collect();
     let (id, name) = find(ids_and_names, reference, "network", |(id, name)| [id, name])?;
-    check_reference(request, reference, "network", [&id, &name])?;
+    refuse_short_id_prefix(request, reference, "network", [&id, &name])?;
     Ok(name)
 }
 
 /// Responds with the networks that pass the request's filters. Also adds the ids of the cluster's own networks among
-/// them to `LISTED_IDS`, so that a later request to remove one succeeds even if it is gone by then.
+/// them to `IDS_SHOWN_TO_CLIENTS`, so that a later request to remove one succeeds even if it is gone by then.
 fn list(request: &ApiRequest, networks: &Networks) -> ApiResult {
     let filters = Filters::parse(request.query("filters"), &["id", "name", "label", "driver", "scope", "type"])?;
     let mut objects = Vec::new();
@@ -124,7 +124,7 @@ fn list(request: &ApiRequest, networks: &Networks) -> ApiResult {
         }
         let is_defined_by_cluster = network.is_some();
         if is_defined_by_cluster {
-            listed_ids().insert(id_from_name(name));
+            ids_shown_to_clients().insert(id_from_name(name));
         }
         objects.push(network_json(name, network.as_ref()));
     }
@@ -158,7 +158,7 @@ async fn remove(
         Err(error) => {
             // The network does not exist. If a client was shown it earlier, it has probably vanished with the services
             // that defined it, as happens during `docker stack rm`. Report that as a successful removal.
-            let was_listed = listed_ids().remove(reference);
+            let was_listed = ids_shown_to_clients().remove(reference);
             return if was_listed { Ok(()) } else { Err(error) };
         }
     };
@@ -173,7 +173,7 @@ async fn remove(
         }
     }
 
-    listed_ids().remove(&id_from_name(&name));
+    ids_shown_to_clients().remove(&id_from_name(&name));
     let message = v1::UpdateClusterRequest { network_rm: vec![name], ..Default::default() };
     client.call(message).await?;
     Ok(())
@@ -258,7 +258,8 @@ pub(super) async fn set_networks(
     client: &Client,
 ) -> Result<(), ErrorResponse> {
     let attachments = spec.networks();
-    let old_uses = run.options.as_mut().map(|options| std::mem::take(&mut options.networks)).unwrap_or_default();
+    let old_network_options =
+        run.options.as_mut().map(|options| std::mem::take(&mut options.networks)).unwrap_or_default();
     run.networks.clear();
     if attachments.is_empty() {
         return Ok(());
@@ -273,8 +274,8 @@ pub(super) async fn set_networks(
         run.networks.push(name.clone());
 
         // Start from the service's old options, and replace only those that Docker's API can express.
-        let old_use = old_uses.iter().find(|old_use| old_use.name == *name).cloned();
-        let mut network_use = NetworkUse { name: name.clone(), ..old_use.unwrap_or_default() };
+        let old_options = old_network_options.iter().find(|old_options| old_options.name == *name).cloned();
+        let mut network_use = NetworkUse { name: name.clone(), ..old_options.unwrap_or_default() };
         settings::clear(NETWORK_USE, &mut network_use);
         settings::read(NETWORK_USE, &attachment.raw, &mut network_use);
         let has_options = network_use != NetworkUse { name: name.clone(), ..NetworkUse::default() };

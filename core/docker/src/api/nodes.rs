@@ -8,7 +8,7 @@ use wardroom_api::{Client, Labeled};
 use wardroom_engine::json;
 
 use super::request::Filters;
-use super::routes::{ApiResult, check_reference, get_one, list_all, ok, parse_body};
+use super::routes::{ApiResult, get_one, list_all, ok, parse_body, refuse_short_id_prefix};
 use super::{ApiRequest, ErrorResponse, response};
 use crate::objects::NodeSpec;
 
@@ -19,7 +19,7 @@ pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Clie
     };
 
     let node = get_one::<v1::Node>(client, reference).await?;
-    check_reference(request, reference, "node", [&node.id, &node.hostname])?;
+    refuse_short_id_prefix(request, reference, "node", [&node.id, &node.hostname])?;
     match (request.method.as_str(), action) {
         ("GET", []) => ok(&node_json(&node, &managers)),
         ("DELETE", []) => {

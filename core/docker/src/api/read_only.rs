@@ -14,9 +14,9 @@ use super::{ApiRequest, ErrorResponse};
 
 /// The visible fields of a container's spec. Variables, commands, health checks and mounts are left out, because people
 /// put passwords there.
-const CONTAINER_FIELDS: [&str; 2] = ["Image", "Labels"];
+const VISIBLE_CONTAINER_FIELDS: [&str; 2] = ["Image", "Labels"];
 /// The visible fields of a task's spec.
-const TEMPLATE_FIELDS: [&str; 5] = ["ContainerSpec", "Networks", "Placement", "Resources", "ForceUpdate"];
+const VISIBLE_TASK_FIELDS: [&str; 5] = ["ContainerSpec", "Networks", "Placement", "Resources", "ForceUpdate"];
 /// More fields to remove from services and tasks, each as the JSON path of its parent and its name.
 ///
 /// All of them could leak a password: a service's previous spec contains environment variables, and status messages can
@@ -48,6 +48,7 @@ pub(super) async fn handle(request: &ApiRequest, client: &Client, engine: Option
     ok(&objects)
 }
 
+/// Whether a client of the read-only socket may make this request.
 fn is_allowed(method: &Method, path: &[&str]) -> bool {
     match path {
         ["_ping"] => method == Method::GET || method == Method::HEAD,
@@ -60,8 +61,8 @@ fn is_allowed(method: &Method, path: &[&str]) -> bool {
 /// Removes the fields that may contain a password from a service or task. `template_path` is the JSON path of the task
 /// spec within the object.
 fn redact(object: &mut Value, template_path: &str) {
-    retain_fields(object, template_path, |name| TEMPLATE_FIELDS.contains(&name));
-    retain_fields(object, &format!("{template_path}/ContainerSpec"), |name| CONTAINER_FIELDS.contains(&name));
+    retain_fields(object, template_path, |name| VISIBLE_TASK_FIELDS.contains(&name));
+    retain_fields(object, &format!("{template_path}/ContainerSpec"), |name| VISIBLE_CONTAINER_FIELDS.contains(&name));
     for (parent_path, hidden_name) in HIDDEN_FIELDS {
         retain_fields(object, parent_path, |name| name != hidden_name);
     }

@@ -14,7 +14,8 @@ use crate::service_spec;
 
 /// The names of the JSON fields that clients may send, separated by spaces. Fields that the tables in
 /// `wardroom_engine::settings` describe are supported too, and need not be repeated here.
-const FIELDS: &str = "Name Labels Data Templating Cmd Mounts Consistency Secrets Configs SecretID SecretName ConfigID \
+const SUPPORTED_FIELD_NAMES: &str = "\
+    Name Labels Data Templating Cmd Mounts Consistency Secrets Configs SecretID SecretName ConfigID \
     ConfigName File UID GID Mode ForceUpdate Replicated Replicas Global GlobalJob ReplicatedJob TotalCompletions \
     MaxConcurrent EndpointSpec Ports Protocol TargetPort PublishedPort PublishMode Role Availability Soft Hard Runtime \
     Isolation Networks Target";
@@ -49,7 +50,7 @@ fn supported_field_name(key: &str) -> Option<&'static str> {
     let mount_paths = MOUNT.iter().map(|setting| setting.field);
     let network_paths = NETWORK_USE.iter().map(|setting| setting.field);
     let names_in_paths = service_paths.chain(mount_paths).chain(network_paths).flat_map(|path| path.split('/').skip(1));
-    FIELDS.split_whitespace().chain(names_in_paths).find(|name| name.eq_ignore_ascii_case(key))
+    SUPPORTED_FIELD_NAMES.split_whitespace().chain(names_in_paths).find(|name| name.eq_ignore_ascii_case(key))
 }
 
 /// Refuses a spec that sets a field which this cluster does not support, so that no setting is silently ignored. Calls

@@ -30,7 +30,8 @@ pub(super) fn host_of(address: &str) -> &str {
     }
 }
 
-/// Returns the values of `Version.Index` that a client may send with a change of the service.
+/// Returns the values of `Version.Index` that a client may send with a change of the service. Any other value means
+/// that the client has read an outdated spec. It is a range, because the index also rises when only the status changes.
 pub(super) fn service_version_indexes(service: &Service) -> RangeInclusive<u64> {
     // Include the previous spec in the comparison. If somebody changes the service and then changes it back, the
     // current spec looks the same as before, but the previous spec reveals the change.
@@ -45,7 +46,7 @@ pub(super) fn secret_version_indexes(secret: &Secret) -> RangeInclusive<u64> {
     spec_version::accepted_indexes(&secret.id, &json!([visible_labels(secret), secret.current]), secret.version_index)
 }
 
-/// Returns the labels of the secret that Docker's clients see.
+/// Returns the secret's labels for Docker's clients, without wardroom's note of the version that a stack last deployed.
 pub(super) fn visible_labels(secret: &Secret) -> BTreeMap<String, String> {
     let mut labels = secret.labels.clone();
     labels.remove(DEPLOYED_LABEL);

@@ -106,7 +106,7 @@ pub(super) fn find<T>(
 
 /// Refuses a request that would change an object, if `reference` is only a very short prefix of the object's id. Such a
 /// reference may be a mistyped name that matches an unrelated object by accident. GET requests always pass.
-pub(super) fn check_reference(
+pub(super) fn refuse_short_id_prefix(
     request: &ApiRequest,
     reference: &str,
     noun: &str,

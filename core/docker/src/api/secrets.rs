@@ -14,7 +14,7 @@ use wardroom_engine::objects::Labels;
 use wardroom_keys::SecretBytes;
 
 use super::request::Filters;
-use super::routes::{ApiResult, check_reference, find, list_all, ok, parse_body};
+use super::routes::{ApiResult, find, list_all, ok, parse_body, refuse_short_id_prefix};
 use super::{ApiRequest, ErrorResponse, json_response, response};
 use crate::earlier_values::{DEPLOYED_LABEL, check_replaced, last_deployed_version, restored_version};
 use crate::names::{CONFIG_PREFIX, SECRET_LABEL, display_name};
@@ -45,7 +45,8 @@ pub(super) async fn handle(request: &ApiRequest, is_config: bool, subpath: &[&st
         ("GET", []) => list(request, secrets, is_config, client).await,
         ("GET", [reference]) => {
             let secret = find_secret(request, secrets, reference, noun)?;
-            ok(&secret_json(&secret, is_config, client).await?)
+            let includes_data = is_config;
+            ok(&secret_json(&secret, includes_data, client).await?)
         }
         ("DELETE", [reference]) => {
             let secret = find_secret(request, secrets, reference, noun)?;
@@ -74,7 +75,7 @@ fn find_secret(
     noun: &str,
 ) -> Result<v1::Secret, ErrorResponse> {
     let secret = find(secrets, reference, noun, |secret| [&secret.id, display_name(&secret.name)])?;
-    check_reference(request, reference, noun, [&secret.id, display_name(&secret.name)])?;
+    refuse_short_id_prefix(request, reference, noun, [&secret.id, display_name(&secret.name)])?;
     Ok(secret)
 }
 
@@ -153,7 +154,7 @@ async fn update_labels(
 /// Nothing happens if the file is unchanged since the last deployment, even if the secret has another value by now.
 /// Somebody may have rotated the secret because the file's value leaked, and a deployment must not undo that.
 async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<(), ErrorResponse> {
-    let plan_request = v1::RotateSecretRequest { plan_only: true, ..rotate_if_changed(secret, value) };
+    let plan_request = v1::RotateSecretRequest { plan_only: true, ..conditional_rotation_request(secret, value) };
     let deployed_version = match client.call(plan_request).await?.plan {
         // The cluster returns no plan if there is nothing to do, because the value is already the current one.
         None => secret.current,
@@ -161,7 +162,7 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
         Some(plan) if check_replaced(secret, &plan).is_some() => return Ok(()),
         Some(plan) => {
             refuse_earlier_value(secret, &plan)?;
-            client.call(rotate_if_changed(secret, value)).await?.version
+            client.call(conditional_rotation_request(secret, value)).await?.version
         }
     };
 
@@ -175,7 +176,7 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
 }
 
 /// Returns a request that rotates the secret to `value`, unless that is already its current value.
-fn rotate_if_changed(secret: &v1::Secret, value: &[u8]) -> v1::RotateSecretRequest {
+fn conditional_rotation_request(secret: &v1::Secret, value: &[u8]) -> v1::RotateSecretRequest {
     v1::RotateSecretRequest {
         reference: secret.id.clone(),
         value: Some(v1::Value::from_bytes(value.to_vec())),

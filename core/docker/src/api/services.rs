@@ -12,7 +12,7 @@ use wardroom_engine::json;
 
 use super::request::{Filters, check_supported, parse_spec};
 use super::response::{self, TaskCounts};
-use super::routes::{ApiResult, check_reference, get_one, list_all, ok, parse_body};
+use super::routes::{ApiResult, get_one, list_all, ok, parse_body, refuse_short_id_prefix};
 use super::{ApiRequest, ErrorResponse, as_sent, json_response, logs, networks};
 use crate::objects;
 
@@ -35,7 +35,7 @@ pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Clie
 
     let service = get_one::<v1::Service>(client, reference).await?;
     let name = service.spec.as_ref().map(|spec| spec.name.as_str()).unwrap_or_default();
-    check_reference(request, reference, "service", [&service.id, name])?;
+    refuse_short_id_prefix(request, reference, "service", [&service.id, name])?;
     match (request.method.as_str(), action) {
         ("GET", []) => {
             let task_counts = None;
@@ -123,7 +123,7 @@ async fn requested_spec(
     let mut spec = parse_spec(&sent, old_spec);
     networks::set_networks(spec.run.get_or_insert_default(), &docker_spec, client).await?;
     resolve_grants(&mut spec.grants, client).await?;
-    as_sent::store_differences(&mut spec, &sent);
+    as_sent::save_lost_parts_in_label(&mut spec, &sent);
     Ok(spec)
 }
 

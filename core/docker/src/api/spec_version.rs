@@ -28,7 +28,8 @@ struct SeenSpec {
     first_index: u64,
 }
 
-/// Returns the values of `Version.Index` that a client may send with a change of the object `id`.
+/// Returns the values of `Version.Index` that a client may send with a change of the object `id`. There can be several,
+/// because the index also increases when only the object's status changes, which must not cause a conflict.
 ///
 /// The range starts at the index at which this process first saw `spec`, which is also what clients are shown. It ends
 /// at `index`, the cluster's index of the object's last change. If `spec` is new, it is remembered for later calls.

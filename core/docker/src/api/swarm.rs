@@ -17,15 +17,16 @@ use crate::objects::SwarmSpec;
 
 /// The timeout for slow calls to the cluster. It is long enough to join a cluster, or to unlock a manager that has a
 /// long Raft log to replay.
-const TIMEOUT: Duration = Duration::from_secs(60);
+const SLOW_CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Settings of overlay networks, which this cluster does not have.
-const OVERLAY_FIELDS: [&str; 3] = ["/DataPathAddr", "/DataPathPort", "/DefaultAddrPool"];
+const OVERLAY_NETWORK_FIELDS: [&str; 3] = ["/DataPathAddr", "/DataPathPort", "/DefaultAddrPool"];
 
 /// The error for init, join and leave if the whole cluster runs inside one `wardroom` process, as the demo does. The
 /// message starts with Docker's own wording, because scripts search for that.
-const EMBEDDED: &str = "This node is already part of a swarm. The whole swarm runs inside the `wardroom` process that \
-                        started it: to leave, stop that process.";
+const SINGLE_PROCESS_CLUSTER_MESSAGE: &str = "\
+    This node is already part of a swarm. The whole swarm runs inside the `wardroom` process that \
+    started it: to leave, stop that process.";
 
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
@@ -75,7 +76,7 @@ pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Clie
 /// Creates a cluster on this node, and responds with the node's id.
 async fn init(request: &ApiRequest, client: &Client) -> ApiResult {
     let sent = parse_body(request)?;
-    refuse_fields(&sent, &OVERLAY_FIELDS)?;
+    refuse_fields(&sent, &OVERLAY_NETWORK_FIELDS)?;
     let init: InitRequest = json::read(&sent);
     let spec = &init.spec;
     let message = v1::InitRequest {
@@ -90,13 +91,13 @@ async fn init(request: &ApiRequest, client: &Client) -> ApiResult {
         name: String::new(),
         autolock: init.auto_lock_managers || spec.has_autolock(),
     };
-    let response = client.call_within(TIMEOUT, message).await.map_err(membership_error)?;
+    let response = client.call_within(SLOW_CALL_TIMEOUT, message).await.map_err(membership_error)?;
     ok(&json!(response.node_id))
 }
 
 async fn join(request: &ApiRequest, client: &Client) -> ApiResult {
     let sent = parse_body(request)?;
-    refuse_fields(&sent, &OVERLAY_FIELDS)?;
+    refuse_fields(&sent, &OVERLAY_NETWORK_FIELDS)?;
     let join: JoinRequest = json::read_and_wipe(sent);
     let message = v1::JoinRequest {
         token: Some(v1::Confidential::new(join.join_token.expose().to_vec())),
@@ -105,13 +106,13 @@ async fn join(request: &ApiRequest, client: &Client) -> ApiResult {
         advertise: join.advertise_addr,
         availability: parse_availability(&join.availability).into(),
     };
-    client.call_within(TIMEOUT, message).await.map_err(membership_error)?;
+    client.call_within(SLOW_CALL_TIMEOUT, message).await.map_err(membership_error)?;
     ok(&Value::Null)
 }
 
 async fn leave(request: &ApiRequest, client: &Client) -> ApiResult {
     let force = request.is_set("force");
-    client.call_within(TIMEOUT, v1::LeaveRequest { force }).await.map_err(membership_error)?;
+    client.call_within(SLOW_CALL_TIMEOUT, v1::LeaveRequest { force }).await.map_err(membership_error)?;
     ok(&Value::Null)
 }
 
@@ -120,7 +121,7 @@ async fn leave(request: &ApiRequest, client: &Client) -> ApiResult {
 async fn unlock(request: &ApiRequest, client: &Client) -> ApiResult {
     let UnlockRequest { unlock_key } = json::read_and_wipe(parse_body(request)?);
     let key = Some(v1::Confidential::new(unlock_key.expose().to_vec()));
-    match client.call_within(TIMEOUT, v1::UnlockRequest { key }).await {
+    match client.call_within(SLOW_CALL_TIMEOUT, v1::UnlockRequest { key }).await {
         Ok(lock_state) if lock_state.locked => Err(ErrorResponse::bad_request(format!(
             "still locked: {} of {} shares were entered",
             lock_state.shares_have, lock_state.shares_need
@@ -142,7 +143,7 @@ fn membership_error(error: CallError) -> ErrorResponse {
         // Only wardroom's daemon implements init, join and leave. If the call is unknown, the cluster must be one that
         // runs inside a single `wardroom` process, such as the demo.
         CallKind::Invalid if matches!(error, CallError::UnknownCall(_)) => {
-            ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, EMBEDDED)
+            ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, SINGLE_PROCESS_CLUSTER_MESSAGE)
         }
         CallKind::Precondition => ErrorResponse::new(StatusCode::SERVICE_UNAVAILABLE, error.to_string()),
         _ => error.into(),
@@ -282,6 +283,7 @@ fn total_memory_bytes(meminfo: &str) -> u64 {
 
 /// Returns the hostname and the `Swarm` field of `GET /info` for the manager `node_id`. Works without a leader.
 async fn manager_info(node_id: &str, client: &Client) -> Result<(String, Value), ErrorResponse> {
+    // `stale` lets the manager answer from its own copy of the state, without asking the leader.
     let nodes = list::<v1::Node>(client, v1::ListRequest { stale: true, ..Default::default() }).await?;
     let this_node = nodes.iter().find(|node| node.id == node_id).cloned().unwrap_or_default();
     let managers: Vec<Value> = nodes

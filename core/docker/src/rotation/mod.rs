@@ -65,7 +65,7 @@ pub(crate) enum Round {
 /// Measures for how long one rotation has made no progress. The timers are not stored, so they restart when another
 /// process continues the rotation.
 #[derive(Default)]
-pub(crate) struct Timers {
+pub(crate) struct StallTimers {
     /// The timer of each service's update, by the id of the service.
     services: BTreeMap<String, UpdateTimer>,
     /// When the rotation began to wait for the last containers with the old version to stop.
@@ -81,7 +81,7 @@ struct UpdateTimer {
     last_progress: Instant,
 }
 
-impl Timers {
+impl StallTimers {
     /// Checks whether the service's update has stalled, and if so returns the time limit that it has exceeded, in
     /// minutes. The timer restarts whenever a new update begins, or more of its tasks run than before.
     fn check_stalled(&mut self, docker: &EngineObjects, service: &Service) -> Option<u64> {
@@ -95,7 +95,7 @@ impl Timers {
             && timer.update_began_ms == update_began_ms
             && running_tasks <= timer.most_running_tasks
         {
-            let limit = time_limit(service);
+            let limit = stall_time_limit(service);
             return if timer.last_progress.elapsed() > limit { Some(limit.as_secs() / 60) } else { None };
         }
 
@@ -106,7 +106,7 @@ impl Timers {
 }
 
 /// Returns how long an update of the service may go without starting another task.
-fn time_limit(service: &Service) -> Duration {
+fn stall_time_limit(service: &Service) -> Duration {
     PROGRESS_TIMEOUT.saturating_add(Duration::from_millis(service.spec.longest_pause_ms()))
 }
 
@@ -119,7 +119,7 @@ pub(crate) async fn run(
     new_version: &VersionName,
     mut journal: Journal,
 ) -> Result<Journal, RotationError> {
-    let mut timers = Timers::default();
+    let mut timers = StallTimers::default();
     let mut deadline = Instant::now() + PROGRESS_TIMEOUT;
     while !journal.is_over() {
         let temporary_error = match read_and_advance(poller, new_version, &mut journal, &mut timers).await {
@@ -147,7 +147,7 @@ async fn read_and_advance(
     poller: &Poller,
     new_version: &VersionName,
     journal: &mut Journal,
-    timers: &mut Timers,
+    timers: &mut StallTimers,
 ) -> Result<Round, RotationError> {
     let snapshot = poller.read().await?;
     let secrets = snapshot.docker.versioned_secrets();
@@ -191,7 +191,7 @@ pub(crate) async fn advance(
     engine: &Engine,
     rotation: Rotation<'_>,
     new_version: &VersionName,
-    timers: &mut Timers,
+    timers: &mut StallTimers,
 ) -> Result<(Round, Journal), RotationError> {
     let old_phase = rotation.journal.phase;
     let mut journal = rotation.journal.clone();
@@ -205,27 +205,28 @@ pub(crate) async fn advance(
     let mut round = Round::Changed;
     match (outcome, old_phase) {
         (PhaseOutcome::Unfinished(unfinished_round), _) => round = unfinished_round,
-        (PhaseOutcome::Finished, Phase::Rolling) if journal.erases => journal.phase = Phase::Erasing,
-        (PhaseOutcome::Finished, Phase::Back) => journal.phase = Phase::RolledBack,
+        (PhaseOutcome::Finished, Phase::Rolling) if journal.erases_old => journal.phase = Phase::Erasing,
+        (PhaseOutcome::Finished, Phase::RollingBack) => journal.phase = Phase::RolledBack,
         (PhaseOutcome::Finished, _) => journal.phase = Phase::Done,
-        (PhaseOutcome::Failed(error @ MoveError::Refused { .. }), Phase::Back) => {
+        (PhaseOutcome::Failed(error @ MoveError::Refused { .. }), Phase::RollingBack) => {
             // Docker refuses to give a service its earlier version again. The rollback stays unfinished until an
             // operator resumes it.
             let stuck_error = RotationError::Stuck(error);
-            journal.why = stuck_error.to_string();
+            journal.failure_reason = stuck_error.to_string();
             store_journal(engine, new_version, &mut journal, old_phase).await?;
             return Err(stuck_error);
         }
-        (PhaseOutcome::Failed(error), Phase::Back) => {
+        (PhaseOutcome::Failed(error), Phase::RollingBack) => {
             // The rollback has failed too, although every service has its earlier version again. There is no other
             // version left to try, so record the error and end the rotation.
-            journal.why = format!("{}; after the return to the earlier version: {error}", journal.why);
+            journal.failure_reason =
+                format!("{}; after the return to the earlier version: {error}", journal.failure_reason);
             journal.phase = Phase::RolledBack;
         }
         (PhaseOutcome::Failed(error), _) => {
             // A service has failed with the new version, so start the rollback.
-            journal.why = error.to_string();
-            journal.phase = Phase::Back;
+            journal.failure_reason = error.to_string();
+            journal.phase = Phase::RollingBack;
         }
     }
 
@@ -259,7 +260,7 @@ pub(crate) async fn store_journal(
     match journal.phase {
         Phase::Done => audit_log::record(engine, "rotation.done", &new_version.name, no_detail).await,
         Phase::RolledBack => audit_log::record(engine, "rotation.rollback", &new_version.name, no_detail).await,
-        Phase::Rolling | Phase::Erasing | Phase::Back => {}
+        Phase::Rolling | Phase::Erasing | Phase::RollingBack => {}
     }
     Ok(())
 }
@@ -284,7 +285,7 @@ async fn move_services(
     rotation: Rotation<'_>,
     new_version: &VersionName,
     journal_entries: &mut Vec<RotatedService>,
-    timers: &mut Timers,
+    timers: &mut StallTimers,
 ) -> PhaseOutcome {
     let docker = rotation.docker;
     let is_rollback = rotation.journal.is_rollback();
@@ -316,11 +317,11 @@ async fn move_services(
                 if was_overwritten && !is_rollback {
                     // Another client has overwritten the rotation's update of this service. Forget that update, so that
                     // the new version is not blamed if Docker rolls the service back later.
-                    entry.updates = 0;
+                    entry.update_count = 0;
                 }
                 waits.push(obstacle_progress(docker, service, &obstacle, timers));
             }
-            Step::Watch(progress) => match timers.check_stalled(docker, service) {
+            Step::WaitForTasks(progress) => match timers.check_stalled(docker, service) {
                 // The rotation fails only if its own update has stalled. It keeps waiting for another client's update.
                 Some(minutes) if rotation.is_own_update(service) => {
                     failure = Some(MoveError::NoProgress { service: name.clone(), progress, minutes });
@@ -355,7 +356,12 @@ async fn move_services(
 
 /// Describes why the rotation is waiting for a service. If only an operator can remove the obstacle, this also resets
 /// the service's timer, so that the wait does not count as a stalled update.
-fn obstacle_progress(docker: &EngineObjects, service: &Service, obstacle: &Obstacle, timers: &mut Timers) -> Progress {
+fn obstacle_progress(
+    docker: &EngineObjects,
+    service: &Service,
+    obstacle: &Obstacle,
+    timers: &mut StallTimers,
+) -> Progress {
     let text = format!("{} {obstacle}", service.spec.name);
     if obstacle.needs_operator() {
         timers.services.remove(&service.id);
@@ -391,7 +397,7 @@ async fn move_service(
             FileChange::Keep
         } else if journal.is_rollback() {
             // The journal has no earlier version for a file that got the new version from another client.
-            FileChange::SwitchTo(entry.files.get(file_name).unwrap_or(&journal.from).clone())
+            FileChange::SwitchTo(entry.previous_versions.get(file_name).unwrap_or(&journal.from).clone())
         } else {
             FileChange::SwitchTo(new_version.clone())
         }
@@ -404,14 +410,14 @@ async fn move_service(
     if !journal.is_rollback() {
         // With no files left to move, this update only repeats an earlier attempt that Docker has stopped. The service
         // may be failing because of that attempt, so keep what was recorded about the service before it.
-        let is_retry = entry.updates > 0 && files_to_move.is_empty();
+        let is_retry = entry.update_count > 0 && files_to_move.is_empty();
         if !is_retry {
             entry.was_failing = deployments::is_failing(rotation.docker, service);
         }
-        entry.files.extend(files_to_move);
+        entry.previous_versions.extend(files_to_move);
         entry.has_settled = false;
     }
-    entry.updates += 1;
+    entry.update_count += 1;
     Ok(())
 }
 
@@ -423,7 +429,7 @@ async fn erase_old_version(
     engine: &Engine,
     docker: &EngineObjects,
     journal: &mut Journal,
-    timers: &mut Timers,
+    timers: &mut StallTimers,
 ) -> Result<PhaseOutcome, EngineError> {
     let old_version = journal.from.clone();
     if let Some(host) = docker.host_with_version(&old_version.id) {
@@ -464,6 +470,6 @@ async fn erase_old_version(
 
 /// Records in the journal that the old version stays in Docker, and why.
 fn give_up_erasing(journal: &mut Journal, reason: &str) {
-    journal.why = format!("{} was not removed: {reason}", journal.from.name);
-    journal.erases = false;
+    journal.failure_reason = format!("{} was not removed: {reason}", journal.from.name);
+    journal.erases_old = false;
 }

@@ -30,7 +30,7 @@ pub(crate) enum Step {
     /// The rotation cannot continue with the service until the obstacle is gone.
     Wait(Obstacle),
     /// Docker is still replacing the service's tasks, or the new tasks have not run for the monitor time yet.
-    Watch(UpdateProgress),
+    WaitForTasks(UpdateProgress),
     /// The service does not work with the target version.
     Fail(MoveError),
 }
@@ -68,7 +68,7 @@ impl<'a> Rotation<'a> {
         for service in self.docker.services.iter().filter(|service| !runs_once(self.docker, service)) {
             if let Some(entry) = self.journal.services.iter().find(|entry| entry.id == service.id) {
                 services.push((service, entry.clone()));
-            } else if self.needs_update(&service.spec) || self.may_be_undone(service) {
+            } else if self.needs_update(&service.spec) || self.deployment_may_restore_old_version(service) {
                 let moved_files = BTreeMap::new(); // The files are recorded when the service is updated.
                 services.push((service, RotatedService::new(service, moved_files)));
             }
@@ -90,28 +90,32 @@ impl<'a> Rotation<'a> {
 
     /// Whether another client is still deploying the service, and a rollback of that deployment would give the service
     /// a version of the secret that this rotation is replacing.
-    fn may_be_undone(self, service: &Service) -> bool {
+    fn deployment_may_restore_old_version(self, service: &Service) -> bool {
         let Some(previous_spec) = &service.previous_spec else { return false };
         self.needs_update(previous_spec)
-            && deployments::update_author(service).is_none()
+            && deployments::wardroom_update_author(service).is_none()
             && deployments::update_in_progress(self.docker, service).is_some()
     }
 
     /// Whether this rotation was the last to write the service's spec.
     pub(crate) fn is_own_update(self, service: &Service) -> bool {
-        deployments::update_author(service) == Some(&self.journal.id)
+        deployments::wardroom_update_author(service) == Some(&self.journal.id)
     }
 
     /// Decides what to do next for the service. `entry` is what the journal has recorded about it.
     pub(crate) fn next_step(self, service: &Service, entry: &RotatedService) -> Step {
-        if self.journal.is_rollback() { self.step_back(service, entry) } else { self.step_forward(service, entry) }
+        if self.journal.is_rollback() {
+            self.step_in_rollback(service, entry)
+        } else {
+            self.step_toward_new_version(service, entry)
+        }
     }
 
     /// Decides the next step for a service while the rotation moves services to the new version.
-    fn step_forward(self, service: &Service, entry: &RotatedService) -> Step {
+    fn step_toward_new_version(self, service: &Service, entry: &RotatedService) -> Step {
         if self.needs_update(&service.spec) {
             // The rotation has updated the service before, but Docker has restored the spec with the old version.
-            if entry.updates > 0 && service.was_rolled_back_by_docker() {
+            if entry.update_count > 0 && service.was_rolled_back_by_docker() {
                 return self.step_after_stopped_update(service, entry);
             }
             return move_or_wait(deployments::find_obstacle(self.docker, service));
@@ -120,27 +124,27 @@ impl<'a> Rotation<'a> {
         // Watch the tasks only until they have run stably with the new version once (`has_settled`). After that,
         // restarts and failures are not blamed on the rotation.
         let must_verify_tasks = !entry.has_settled && service.spec.has_version(self.new_id);
-        if must_verify_tasks || self.has_tasks_to_replace(service) || self.may_be_undone(service) {
-            return self.watch_update(service, entry);
+        if must_verify_tasks || self.has_tasks_to_replace(service) || self.deployment_may_restore_old_version(service) {
+            return self.step_during_update(service, entry);
         }
         Step::Done
     }
 
     /// Decides the next step for a service while the rotation is being rolled back.
-    fn step_back(self, service: &Service, entry: &RotatedService) -> Step {
+    fn step_in_rollback(self, service: &Service, entry: &RotatedService) -> Step {
         if service.spec.has_version(self.new_id) {
             // The rollback may interrupt the rotation's own update, but has to wait for anybody else's.
             if self.is_own_update(service) {
-                return move_or_wait(deployments::obstacle_to_undo(self.docker, service));
+                return move_or_wait(deployments::obstacle_to_undoing_update(self.docker, service));
             }
             return move_or_wait(deployments::find_obstacle(self.docker, service));
         }
 
         // Wait for the service to become healthy again only if it was healthy until the rotation updated it. A service
         // that was already failing would hold up the rollback forever.
-        let must_recover = entry.updates > 0 && !entry.was_failing;
-        if must_recover || self.has_tasks_to_replace(service) || self.may_be_undone(service) {
-            return self.watch_update(service, entry);
+        let must_recover = entry.update_count > 0 && !entry.was_failing;
+        if must_recover || self.has_tasks_to_replace(service) || self.deployment_may_restore_old_version(service) {
+            return self.step_during_update(service, entry);
         }
         Step::Done
     }
@@ -163,8 +167,8 @@ impl<'a> Rotation<'a> {
             // A retry is pointless while the rejected tasks are still missing, because it would be rejected too.
             let counts = self.docker.task_counts(&service.id);
             let is_still_rejected = !rejected_tasks.is_empty() && counts.running < counts.wanted;
-            if entry.updates < UPDATES_MAX && !is_still_rejected {
-                return self.retry_update(service);
+            if entry.update_count < UPDATES_MAX && !is_still_rejected {
+                return self.retry_update_or_wait(service);
             }
             if !rejected_tasks.is_empty() {
                 return Step::Wait(Obstacle::Rejected { reason: last_error(&rejected_tasks) });
@@ -175,7 +179,7 @@ impl<'a> Rotation<'a> {
 
     /// Decides whether a stopped update of the service can be retried now, or has to wait. A paused update normally
     /// makes a rotation wait, but not if the rotation has started that update itself.
-    fn retry_update(self, service: &Service) -> Step {
+    fn retry_update_or_wait(self, service: &Service) -> Step {
         if self.is_own_update(service) {
             return move_or_wait(deployments::placement_obstacle(self.docker, self.docker.tasks_of(&service.id)));
         }
@@ -183,13 +187,13 @@ impl<'a> Rotation<'a> {
     }
 
     /// Decides the next step for a service whose spec already has the right version, but whose tasks may not.
-    fn watch_update(self, service: &Service, entry: &RotatedService) -> Step {
+    fn step_during_update(self, service: &Service, entry: &RotatedService) -> Step {
         let is_own_update = self.is_own_update(service);
         let is_paused = service.update_status.state == "paused";
         if is_own_update && (is_paused || self.failed_tasks(service).len() >= FAILURES_MAX) {
             return self.step_after_stopped_update(service, entry);
         }
-        if deployments::is_settled(self.docker, service) && !self.may_be_undone(service) {
+        if deployments::is_settled(self.docker, service) && !self.deployment_may_restore_old_version(service) {
             return Step::Done;
         }
 
@@ -200,7 +204,7 @@ impl<'a> Rotation<'a> {
         let placement = deployments::placement_obstacle(self.docker, pending_tasks);
         match deployments::most_urgent(other_update, placement) {
             Some(obstacle) => Step::Wait(obstacle),
-            None => Step::Watch(self.update_progress(service)),
+            None => Step::WaitForTasks(self.update_progress(service)),
         }
     }
 

@@ -56,7 +56,7 @@ fn failing(state: &str) -> Vec<Value> {
 
 fn after_update(phase: Phase) -> Journal {
     let mut journal = journal(phase);
-    journal.services[0].updates = 1;
+    journal.services[0].update_count = 1;
     journal
 }
 
@@ -85,7 +85,7 @@ fn step_on(availability: &str, journal: &Journal, service: Value, tasks: &[Value
         Step::Done => "done".to_owned(),
         Step::Move => "move".to_owned(),
         Step::Wait(obstacle) => format!("wait: {obstacle:?}"),
-        Step::Watch(unfinished) => unfinished.to_string(),
+        Step::WaitForTasks(unfinished) => unfinished.to_string(),
         Step::Fail(error) => error.to_string(),
     }
 }
@@ -109,7 +109,7 @@ fn no_service_is_changed_during_a_deployment() {
         for journal in [journal(Phase::Rolling), after_update(Phase::Rolling)] {
             assert_eq!(step(&journal, deployed("old", "new", state), &running(["old"; 2])), expected);
         }
-        let back = step(&after_update(Phase::Back), deployed("new", "old", state), &running(["new"; 2]));
+        let back = step(&after_update(Phase::RollingBack), deployed("new", "old", state), &running(["new"; 2]));
         assert_eq!(back, expected);
     }
     let paused_node = step_on("pause", &journal(Phase::Rolling), deployed("old", "old", ""), &running(["old"; 2]));
@@ -175,17 +175,17 @@ fn two_secrets_of_a_service_take_turns() {
 
 #[test]
 fn a_rollback_undoes_its_own_update_and_waits_for_no_service_that_it_has_not_changed() {
-    assert_eq!(step(&after_update(Phase::Back), moved_by("r1", "paused"), &failing("failed")), "move");
+    assert_eq!(step(&after_update(Phase::RollingBack), moved_by("r1", "paused"), &failing("failed")), "move");
     let mut failed = task("old", "failed");
     failed["CreatedAt"] = json!(SINCE_THEN);
     let moved_back = web(spec("old", "r1 7"), spec("new", "r1 5"), "paused");
-    assert!(step(&after_update(Phase::Back), moved_back, &[failed]).contains("fail with this version"));
-    assert_eq!(step(&journal(Phase::Back), deployed("old", "old", "paused"), &[task("old", "running")]), "done");
+    assert!(step(&after_update(Phase::RollingBack), moved_back, &[failed]).contains("fail with this version"));
+    assert_eq!(step(&journal(Phase::RollingBack), deployed("old", "old", "paused"), &[task("old", "running")]), "done");
 }
 
 #[test]
 fn a_rollback_does_not_stop_the_only_running_task() {
-    let back = |service: &Value, tasks: &[Value]| step(&after_update(Phase::Back), service.clone(), tasks);
+    let back = |service: &Value, tasks: &[Value]| step(&after_update(Phase::RollingBack), service.clone(), tasks);
     let mut service = moved_by("r1", "updating");
     let last_one = [task("new", "running"), task("new", "starting")];
     assert_eq!(back(&service, &last_one), "wait: Starting");
@@ -213,7 +213,7 @@ fn a_service_that_is_created_during_the_rotation_is_moved_once_it_runs() {
 fn the_time_limit_follows_the_settings_of_the_service() {
     let minutes = |settings: Value| {
         let services: Vec<crate::objects::Service> = list(&[json!({ "Spec": { "UpdateConfig": settings } })]);
-        super::time_limit(&services[0]).as_secs() / 60
+        super::stall_time_limit(&services[0]).as_secs() / 60
     };
     let quarter_ns = 15 * 60_000_000_000_u64;
     assert_eq!(minutes(Value::Null), 10);

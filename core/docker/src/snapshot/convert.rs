@@ -26,15 +26,15 @@ pub(crate) const NEW_ROOT: &str = "new";
 
 /// Maps the id of each Docker secret or config to the secret in wardroom that it is a version of, and to its version
 /// number.
-pub(super) type VersionIndex<'a> = BTreeMap<&'a str, (&'a VersionedSecret, u32)>;
+pub(super) type VersionsByDockerId<'a> = BTreeMap<&'a str, (&'a VersionedSecret, u32)>;
 
 /// Converts all of Docker's objects. `is_being_run` says whether some process is running the rotation with a given id.
 pub(crate) fn objects(docker: &EngineObjects, is_being_run: &dyn Fn(&str) -> bool) -> Vec<Object> {
     let secrets = docker.versioned_secrets();
-    let index = index_versions(&secrets);
+    let versions_by_id = versions_by_docker_id(&secrets);
     let services: BTreeMap<String, Service> =
-        docker.services.iter().map(|service| (service.id.clone(), convert_service(service, &index))).collect();
-    let tasks = convert_tasks(docker, &services, &index);
+        docker.services.iter().map(|service| (service.id.clone(), convert_service(service, &versions_by_id))).collect();
+    let tasks = convert_tasks(docker, &services, &versions_by_id);
 
     let mut objects: Vec<Object> = vec![convert_cluster(docker).into()];
     objects.extend(docker.audit_records.iter().cloned().map(Object::from));
@@ -56,17 +56,21 @@ pub(crate) fn objects(docker: &EngineObjects, is_being_run: &dyn Fn(&str) -> boo
     objects
 }
 
-fn index_versions(secrets: &BTreeMap<String, VersionedSecret>) -> VersionIndex<'_> {
-    let mut index = VersionIndex::new();
+fn versions_by_docker_id(secrets: &BTreeMap<String, VersionedSecret>) -> VersionsByDockerId<'_> {
+    let mut versions_by_id = VersionsByDockerId::new();
     for secret in secrets.values() {
         for version in &secret.versions {
-            index.insert(&version.docker.id, (secret, version.number));
+            versions_by_id.insert(&version.docker.id, (secret, version.number));
         }
     }
-    index
+    versions_by_id
 }
 
-fn convert_tasks(docker: &EngineObjects, services: &BTreeMap<String, Service>, index: &VersionIndex<'_>) -> Vec<Task> {
+fn convert_tasks(
+    docker: &EngineObjects,
+    services: &BTreeMap<String, Service>,
+    versions_by_id: &VersionsByDockerId<'_>,
+) -> Vec<Task> {
     let templates: BTreeMap<&String, _> =
         docker.services.iter().map(|service| (&service.id, &service.spec.task_template)).collect();
     let mut tasks = Vec::new();
@@ -75,7 +79,7 @@ fn convert_tasks(docker: &EngineObjects, services: &BTreeMap<String, Service>, i
         // every service gets generation 1, and a task gets 1 if it matches the service's spec and 0 otherwise.
         let is_current =
             templates.get(&task.service_id).is_some_and(|template| template.runs_same_container(&task.spec));
-        tasks.push(Task { generation: is_current.into(), ..convert_task(task, services, index) });
+        tasks.push(Task { generation: is_current.into(), ..convert_task(task, services, versions_by_id) });
     }
     normalize_slots(&mut tasks, services);
     tasks
@@ -106,7 +110,7 @@ fn convert_rotation(
         Phase::Rolling => RotationPhase::Rolling,
         Phase::Erasing => RotationPhase::Verifying,
         Phase::Done => RotationPhase::Done,
-        Phase::Back => RotationPhase::RollingBack,
+        Phase::RollingBack => RotationPhase::RollingBack,
         Phase::RolledBack => RotationPhase::RolledBack,
     };
     Rotation {
@@ -117,11 +121,11 @@ fn convert_rotation(
         to: to.number,
         phase: phase.into(),
         services: progress.collect(),
-        actor: journal.by.clone(),
+        actor: journal.started_by.clone(),
         message: rotation_message(journal),
         started_at_ms: journal.began_ms,
         finished_at_ms: journal.ended_ms,
-        erases_old: journal.erases,
+        erases_old: journal.erases_old,
         cause: RotationCause::Operator.into(),
         ..Rotation::default()
     }
@@ -140,19 +144,19 @@ fn rotation_message(journal: &Journal) -> String {
             return RotationMessage::SwarmBusy { cause: &progress.text }.to_string();
         }
     }
-    journal.why.clone()
+    journal.failure_reason.clone()
 }
 
-fn convert_service(docker: &objects::Service, index: &VersionIndex<'_>) -> Service {
-    let status = &docker.update_status;
+fn convert_service(service: &objects::Service, versions_by_id: &VersionsByDockerId<'_>) -> Service {
+    let status = &service.update_status;
     Service {
         hidden: false,
-        id: docker.id.clone(),
-        spec: Some(convert_spec(&docker.spec, index)),
-        previous_spec: docker.previous_spec.as_ref().map(|spec| convert_spec(spec, index)),
-        created_at_ms: docker.created_at.unix_ms,
-        updated_at_ms: docker.updated_at.unix_ms,
-        version_index: docker.version.index,
+        id: service.id.clone(),
+        spec: Some(convert_spec(&service.spec, versions_by_id)),
+        previous_spec: service.previous_spec.as_ref().map(|spec| convert_spec(spec, versions_by_id)),
+        created_at_ms: service.created_at.unix_ms,
+        updated_at_ms: service.updated_at.unix_ms,
+        version_index: service.version.index,
         update_status: UpdateState::from_label(&status.state).map(|state| UpdateStatus {
             state: state.into(),
             started_at_ms: status.started_at.unix_ms,
@@ -164,9 +168,9 @@ fn convert_service(docker: &objects::Service, index: &VersionIndex<'_>) -> Servi
 }
 
 /// Converts a service's spec, and hides wardroom's internal labels.
-fn convert_spec(docker: &WithRaw<objects::ServiceSpec>, index: &VersionIndex<'_>) -> ServiceSpec {
-    let mut spec = service_spec::from_docker(docker, ServiceSpec::default(), &|reference| {
-        service_spec::grant_from_file(convert_file(reference, index))
+fn convert_spec(docker_spec: &WithRaw<objects::ServiceSpec>, versions_by_id: &VersionsByDockerId<'_>) -> ServiceSpec {
+    let mut spec = service_spec::from_docker(docker_spec, ServiceSpec::default(), &|reference| {
+        service_spec::grant_from_file(convert_file(reference, versions_by_id))
     });
     spec.labels.retain(|label, _| !is_internal_label(label));
     spec
@@ -174,11 +178,11 @@ fn convert_spec(docker: &WithRaw<objects::ServiceSpec>, index: &VersionIndex<'_>
 
 /// Converts a reference to a Docker secret or config into a file, with the secret and version that the object belongs
 /// to.
-pub(super) fn convert_file(reference: &Reference, index: &VersionIndex<'_>) -> SecretFile {
+pub(super) fn convert_file(reference: &Reference, versions_by_id: &VersionsByDockerId<'_>) -> SecretFile {
     let mut file = service_spec::file_from_reference(reference);
     // Docker can deliver a new version only by replacing the tasks.
     file.set_on_change(OnChange::Restart);
-    if let Some((secret, version)) = index.get(file.version_id.as_str()) {
+    if let Some((secret, version)) = versions_by_id.get(file.version_id.as_str()) {
         file.secret_id = secret.id.clone();
         file.secret_name = secret.name.clone();
         file.version = *version;
@@ -253,26 +257,26 @@ fn convert_cluster(docker: &EngineObjects) -> Cluster {
     }
 }
 
-fn convert_node(docker: &objects::Node, swarm: &objects::Swarm) -> Node {
-    let description = &docker.description;
-    let role = Role::from_label(&docker.spec.role).unwrap_or(Role::Worker);
+fn convert_node(node: &objects::Node, swarm: &objects::Swarm) -> Node {
+    let description = &node.description;
+    let role = Role::from_label(&node.spec.role).unwrap_or(Role::Worker);
     let platform = [("platform.os", &description.platform.os), ("platform.arch", &description.platform.architecture)];
     Node {
-        id: docker.id.clone(),
+        id: node.id.clone(),
         hostname: description.hostname.clone(),
         role: role.into(),
         desired_role: role.into(),
-        availability: Availability::from_label(&docker.spec.availability).unwrap_or(Availability::Active).into(),
-        state: NodeState::from_label(&docker.status.state).unwrap_or(NodeState::Unknown).into(),
-        message: docker.status.message.clone(),
-        address: docker.manager_address().to_owned(),
-        labels: docker.spec.labels.clone(),
-        created_at_ms: docker.created_at.unix_ms,
-        version_index: docker.version.index,
+        availability: Availability::from_label(&node.spec.availability).unwrap_or(Availability::Active).into(),
+        state: NodeState::from_label(&node.status.state).unwrap_or(NodeState::Unknown).into(),
+        message: node.status.message.clone(),
+        address: node.manager_address().to_owned(),
+        labels: node.spec.labels.clone(),
+        created_at_ms: node.created_at.unix_ms,
+        version_index: node.version.index,
         runs_tasks: true,
         version: description.engine.engine_version.clone(),
         attributes: platform.map(|(name, value)| (name.to_owned(), value.clone())).into(),
-        certificate_issuer: issuer(docker, swarm),
+        certificate_issuer: issuer(node, swarm),
         ..Node::default()
     }
 }
@@ -327,7 +331,7 @@ fn convert_secret(secret: &VersionedSecret) -> Secret {
 
 fn convert_version(version: &versions::Version, current_number: u32) -> Version {
     // A version whose rotation journal cannot be read is unusable too, and is also shown as revoked.
-    let state = if version.is_unusable {
+    let state = if version.is_revoked_or_unreadable {
         VersionState::Revoked
     } else if version.number == current_number {
         VersionState::Current
@@ -344,7 +348,7 @@ fn convert_version(version: &versions::Version, current_number: u32) -> Version 
         state: state.into(),
         created_at_ms,
         state_since_ms: created_at_ms,
-        created_by: version.journal.as_ref().map(|journal| journal.by.clone()).unwrap_or_default(),
+        created_by: version.journal.as_ref().map(|journal| journal.started_by.clone()).unwrap_or_default(),
         ..Version::default()
     }
 }

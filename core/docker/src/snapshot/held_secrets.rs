@@ -13,7 +13,7 @@ use crate::objects::{self, SecretSpec, Service, Task};
 
 /// Returns a placeholder, labeled as revoked and removed, for each secret that Docker has deleted but that a container
 /// still has.
-pub(super) fn removed_secrets(docker: &EngineObjects) -> Vec<objects::Secret> {
+pub(super) fn deleted_secret_placeholders(docker: &EngineObjects) -> Vec<objects::Secret> {
     let stored_ids: BTreeSet<&str> = docker.secrets.iter().map(|secret| secret.id.as_str()).collect();
     let mut placeholders = BTreeMap::new();
     let tasks = docker.tasks.iter().filter(|task| task.has_container());
@@ -134,7 +134,7 @@ mod tests {
             tasks: list(tasks),
             ..EngineObjects::default()
         };
-        docker.secrets = removed_secrets(&docker);
+        docker.secrets = deleted_secret_placeholders(&docker);
         docker
     }
 

@@ -43,7 +43,7 @@ impl Poller {
     pub(crate) fn start(engine: Engine) -> Self {
         let poller = Self::on_demand(engine);
         tokio::spawn(poller.clone().poll());
-        tokio::spawn(poller.clone().listen());
+        tokio::spawn(poller.clone().listen_to_events());
         poller
     }
 
@@ -57,10 +57,15 @@ impl Poller {
         self.engine.open_stream(&format!("/events?{}", filters_query(&[("scope", &["swarm"])]))).await
     }
 
-    /// Reads the Swarm at intervals and after each wake-up, as long as there are watchers.
+    fn has_watchers(&self) -> bool {
+        self.latest.receiver_count() > 0
+    }
+
+    /// Reads the Swarm at intervals, as long as clients are watching it. An event from Docker or a new watcher signals
+    /// `wake_up`, which ends the wait early.
     async fn poll(self) {
         loop {
-            if self.latest.receiver_count() == 0 {
+            if !self.has_watchers() {
                 self.wake_up.notified().await;
             }
             let wait = match self.read().await {
@@ -77,14 +82,14 @@ impl Poller {
     ///
     /// What an event says is ignored. Events get lost while the stream is disconnected, so only a full read of the
     /// Swarm gives a reliable state.
-    async fn listen(self) {
+    async fn listen_to_events(self) {
         loop {
-            if self.latest.receiver_count() > 0
+            if self.has_watchers()
                 && let Ok(mut events) = self.events().await
             {
                 while let Some(Ok(_)) = events.frame().await {
                     self.wake_up.notify_one();
-                    if self.latest.receiver_count() == 0 {
+                    if !self.has_watchers() {
                         break;
                     }
                 }
@@ -131,7 +136,7 @@ impl Poller {
             now_ms: engine.now_ms(),
         };
         versions::restore_revocations(&mut docker);
-        let removed_secrets = held_secrets::removed_secrets(&docker);
+        let removed_secrets = held_secrets::deleted_secret_placeholders(&docker);
         docker.secrets.extend(removed_secrets);
         Ok(docker)
     }

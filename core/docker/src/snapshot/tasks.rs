@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use wardroom_api::Labeled;
 use wardroom_api::v1::{FileRecord, FileRecordState, Service, Task, TaskState};
 
-use super::convert::{VersionIndex, convert_file};
+use super::convert::{VersionsByDockerId, convert_file};
 use crate::objects;
 
 /// Parses the name of a task state. A state that wardroom does not know counts as orphaned.
@@ -14,30 +14,30 @@ fn parse_state(name: &str) -> TaskState {
 }
 
 pub(super) fn convert_task(
-    docker: &objects::Task,
+    task: &objects::Task,
     services: &BTreeMap<String, Service>,
-    index: &VersionIndex<'_>,
+    versions_by_id: &VersionsByDockerId<'_>,
 ) -> Task {
-    let slot = docker.slot.unwrap_or(0);
-    let spec = services.get(&docker.service_id).and_then(|service| service.spec.as_ref());
+    let slot = task.slot.unwrap_or(0);
+    let spec = services.get(&task.service_id).and_then(|service| service.spec.as_ref());
     let service_name = match spec {
         Some(spec) => &spec.name,
-        None => &docker.service_id,
+        None => &task.service_id,
     };
     // A task of a global service is named `SERVICE.NODE_ID`, and any other `SERVICE.SLOT`. Global tasks have slot 0,
     // but so does the first task of a job, so the service's mode has to be checked too.
     let is_global = slot == 0 && spec.is_none_or(|spec| spec.global);
-    let name = if is_global { format!("{service_name}.{}", docker.node_id) } else { format!("{service_name}.{slot}") };
+    let name = if is_global { format!("{service_name}.{}", task.node_id) } else { format!("{service_name}.{slot}") };
 
-    let status = &docker.status;
-    let container = &docker.spec.container_spec;
+    let status = &task.status;
+    let container = &task.spec.container_spec;
     Task {
-        id: docker.id.clone(),
+        id: task.id.clone(),
         name,
         slot,
-        service_id: docker.service_id.clone(),
-        node_id: docker.node_id.clone(),
-        desired: parse_state(&docker.desired_state).into(),
+        service_id: task.service_id.clone(),
+        node_id: task.node_id.clone(),
+        desired: parse_state(&task.desired_state).into(),
         state: parse_state(&status.state).into(),
         message: status.message.clone(),
         // Docker reports no health for a task, but a task with a health check stays in `starting` until it is healthy.
@@ -45,17 +45,17 @@ pub(super) fn convert_task(
         error: status.error.clone(),
         exit_code: status.container_status.exit_code,
         pid: status.container_status.pid,
-        files: container.references().map(|reference| convert_file(reference, index)).collect(),
-        created_at_ms: docker.created_at.unix_ms,
+        files: container.references().map(|reference| convert_file(reference, versions_by_id)).collect(),
+        created_at_ms: task.created_at.unix_ms,
         state_since_ms: status.timestamp.unix_ms,
-        version_index: docker.version.index,
+        version_index: task.version.index,
         image: container.image.clone(),
         ..Task::default()
     }
 }
 
 /// Returns a record for each file in the task's container. The container has its files while it is starting or running,
-/// whatever its desired state is.
+/// whatever its desired state is. The records are marked as `assumed`, because Docker does not confirm the delivery.
 pub(super) fn file_records(task: &Task) -> Vec<FileRecord> {
     if !matches!(task.state(), TaskState::Starting | TaskState::Running) {
         return Vec::new();

@@ -25,7 +25,7 @@ pub(crate) struct Version {
     pub(crate) journal: Option<Journal>,
     /// Whether the version must not be given to services. That is the case if it is revoked, or if the stored progress
     /// of its rotation is in a format that this release cannot read.
-    pub(crate) is_unusable: bool,
+    pub(crate) is_revoked_or_unreadable: bool,
 }
 
 impl Version {
@@ -33,8 +33,8 @@ impl Version {
         let labels = &docker.spec.labels;
         let journal = Journal::from_labels(labels);
         let has_unreadable_journal = labels.contains_key(ROTATION_LABEL) && journal.is_none();
-        let is_unusable = labels.contains_key(REVOKED_LABEL) || has_unreadable_journal;
-        Self { docker: docker.clone(), number: version_number(docker), journal, is_unusable }
+        let is_revoked_or_unreadable = labels.contains_key(REVOKED_LABEL) || has_unreadable_journal;
+        Self { docker: docker.clone(), number: version_number(docker), journal, is_revoked_or_unreadable }
     }
 
     pub(crate) fn name(&self) -> VersionName {
@@ -82,7 +82,7 @@ impl VersionedSecret {
     /// was replaced for a reason.
     pub(crate) fn current(&self) -> Option<&Version> {
         let latest = self.latest()?;
-        if latest.is_unusable { None } else { Some(latest) }
+        if latest.is_revoked_or_unreadable { None } else { Some(latest) }
     }
 
     /// Returns the number of the current version, or 0 if there is none.
@@ -212,13 +212,13 @@ fn split_version_suffix(name: &str) -> Option<(&str, u32)> {
 }
 
 /// Returns the version number of a Docker object: from its label, or else from the suffix of its name, or else 1.
-fn version_number(docker: &Secret) -> u32 {
-    if let Some(label) = docker.spec.labels.get(VERSION_LABEL)
+fn version_number(object: &Secret) -> u32 {
+    if let Some(label) = object.spec.labels.get(VERSION_LABEL)
         && let Ok(number) = label.parse()
     {
         return number;
     }
-    match split_version_suffix(&docker.spec.name) {
+    match split_version_suffix(&object.spec.name) {
         Some((_, number)) => number,
         None => 1,
     }

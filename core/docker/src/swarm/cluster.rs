@@ -102,7 +102,7 @@ fn requested_settings(request: &v1::UpdateClusterRequest) -> Vec<(&'static str, 
 impl Swarm {
     /// Triggers the action that Docker ties to the query parameter `flag`, such as `rotateWorkerToken`. Docker offers
     /// these actions only as part of a Swarm update, so the current spec is sent back unchanged.
-    async fn update_with_flag(&self, flag: &str) -> Result<(), Status> {
+    async fn trigger_swarm_action(&self, flag: &str) -> Result<(), Status> {
         let swarm: Editable = json::read_and_wipe(self.engine.get("/swarm").await?);
         let path = format!("/swarm/update?version={}&{flag}=true", swarm.version.index);
         self.engine.post(&path, &swarm.spec).await?;
@@ -119,7 +119,7 @@ impl Swarm {
             token: Some(v1::Confidential::new(token.expose().to_vec())),
             info: Some(v1::JoinTokenInfo { role: role.into(), ..Default::default() }),
             address,
-            index: self.read_index().await,
+            index: self.refresh_and_get_index().await,
         })
     }
 
@@ -141,7 +141,7 @@ impl Swarm {
             return Ok(v1::UpdateNodeResponse { id, hostname, index: snapshot.index, plan: Some(plan) });
         }
         self.write_node_spec(node, &request).await?;
-        Ok(v1::UpdateNodeResponse { id, hostname, index: self.read_index().await, plan: None })
+        Ok(v1::UpdateNodeResponse { id, hostname, index: self.refresh_and_get_index().await, plan: None })
     }
 
     /// Applies the requested availability, role and labels to the node, and records the change in the audit log.
@@ -193,7 +193,7 @@ impl Swarm {
             self.delete_node(&snapshot, node, request.force).await?;
             None
         };
-        Ok(v1::RemoveNodeResponse { id: node.id.clone(), index: self.read_index().await, plan })
+        Ok(v1::RemoveNodeResponse { id: node.id.clone(), index: self.refresh_and_get_index().await, plan })
     }
 
     /// Removes the node from the Swarm. Its containers may keep running, so the secret files in them are recorded as
@@ -236,7 +236,7 @@ impl Swarm {
         }
         let role = request.role();
         let flag = if role == v1::Role::Manager { "rotateManagerToken" } else { "rotateWorkerToken" };
-        self.update_with_flag(flag).await?;
+        self.trigger_swarm_action(flag).await?;
         self.audit("token.rotate", role_name(role)).await;
         self.read_join_token(role).await
     }
@@ -282,7 +282,7 @@ impl Swarm {
             let names: Vec<&str> = settings.iter().filter_map(|(path, _)| path.split('/').next_back()).collect();
             self.audit_with_detail("cluster.update", "the swarm", &names.join(", ")).await;
         }
-        Ok(v1::UpdateClusterResponse { index: self.read_index().await, plan: None })
+        Ok(v1::UpdateClusterResponse { index: self.refresh_and_get_index().await, plan: None })
     }
 
     /// Starts a rotation of the root certificate. The response has a placeholder for the fingerprint, because Docker
@@ -311,7 +311,7 @@ impl Swarm {
         self.audit("root.rotate", "the swarm").await;
         Ok(v1::RotateRootResponse {
             fingerprint: NEW_ROOT.to_owned(),
-            index: self.read_index().await,
+            index: self.refresh_and_get_index().await,
             ..Default::default()
         })
     }
@@ -333,15 +333,15 @@ impl Swarm {
                 epoch: 0,
             });
         }
-        self.update_with_flag("rotateManagerUnlockKey").await?;
+        self.trigger_swarm_action("rotateManagerUnlockKey").await?;
         self.audit("unlock-key.rotate", "the swarm").await;
-        Ok(v1::RotateUnlockKeyResponse { index: self.read_index().await, ..Default::default() })
+        Ok(v1::RotateUnlockKeyResponse { index: self.refresh_and_get_index().await, ..Default::default() })
     }
 
     /// Accepts the operator's confirmation that a new unlock key has been saved. There is nothing to do, because Docker
     /// activates a new key at once.
     pub(super) async fn keep_unlock_key(&self, _: v1::KeepUnlockKeyRequest) -> CallResult<v1::KeepUnlockKeyResponse> {
-        Ok(v1::KeepUnlockKeyResponse { index: self.read_index().await, order: 0 })
+        Ok(v1::KeepUnlockKeyResponse { index: self.refresh_and_get_index().await, order: 0 })
     }
 
     pub(super) async fn get_unlock_key(
@@ -359,7 +359,7 @@ impl Swarm {
             self.audit("unlock-key.read", "whole").await;
             Some(v1::Confidential::new(unlock_key.expose().to_vec()))
         };
-        Ok(v1::GetUnlockKeyResponse { key, index: self.read_index().await, ..Default::default() })
+        Ok(v1::GetUnlockKeyResponse { key, index: self.refresh_and_get_index().await, ..Default::default() })
     }
 }
 

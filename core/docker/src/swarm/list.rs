@@ -54,7 +54,7 @@ impl<'a> Selection<'a> {
     }
 
     /// Whether the object is one of those that the request names. If the request names none, every object is requested.
-    fn is_requested(&self, object: &v1::Object) -> bool {
+    fn has_requested_id(&self, object: &v1::Object) -> bool {
         self.ids.is_empty() || object.key().is_some_and(|key| self.ids.contains(&key.id))
     }
 }
@@ -96,7 +96,7 @@ impl Swarm {
         let selection = Selection::resolve(&snapshot, &request)?;
         let objects = snapshot
             .of_kind(request.kind())
-            .filter(|object| selection.passes_filters(object) && selection.is_requested(object))
+            .filter(|object| selection.passes_filters(object) && selection.has_requested_id(object))
             .cloned()
             .collect();
         Ok(v1::ListResponse { index: snapshot.index, objects, ..Default::default() })
@@ -109,7 +109,7 @@ impl Swarm {
         let mut status = v1::StatusResponse {
             index: snapshot.index,
             answered_by: info.swarm.node_id,
-            rehearses: true,
+            rehearses: true, // Tells the client that this server implements the `Rehearse` call.
             ..Default::default()
         };
         for manager in &snapshot.managers {

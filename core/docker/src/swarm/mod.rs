@@ -180,7 +180,7 @@ impl Swarm {
 
     /// Reads the Swarm again after a change, which also sends the change to all watching clients. Returns the index of
     /// the new snapshot, or 0 if the read fails.
-    async fn read_index(&self) -> u64 {
+    async fn refresh_and_get_index(&self) -> u64 {
         match self.poller.read().await {
             Ok(snapshot) => snapshot.index,
             Err(_) => 0,
@@ -209,7 +209,7 @@ impl Swarm {
             }
             drop(guard);
             // Read the Swarm now, so that watching clients see at once that the rotation has ended.
-            swarm.read_index().await;
+            swarm.refresh_and_get_index().await;
         });
     }
 
@@ -236,11 +236,11 @@ fn describe_failure(version_name: &str, result: Result<Journal, RotationError>, 
     };
     let is_done = journal.phase == Phase::Done;
     if !is_done && !was_cancelled {
-        return Some(format!("the rotation to {version_name} was rolled back: {}", journal.why));
+        return Some(format!("the rotation to {version_name} was rolled back: {}", journal.failure_reason));
     }
     // A rotation that is done has a reason in its journal only if it could not delete the old version.
-    if is_done && !journal.why.is_empty() {
-        return Some(format!("{version_name} is in use, but {}", journal.why));
+    if is_done && !journal.failure_reason.is_empty() {
+        return Some(format!("{version_name} is in use, but {}", journal.failure_reason));
     }
     None
 }
@@ -283,7 +283,9 @@ macro_rules! supported {
 /// because that attribute does not expand macros.
 macro_rules! unsupported {
     ($($method:ident: $request:ident -> $response:ident, $what:literal;)+) => {
-        /// Detects only the calls that always fail on a Swarm, because Docker cannot check a change without making it.
+        /// Tells a client in advance whether the API calls that it intends to make would be refused. Only calls that
+        /// always fail on a Swarm are detected, because Docker cannot check a change without making it. The response
+        /// therefore says that the check is not `complete`.
         fn rehearse<'s, 'a>(
             &'s self,
             request: Request<v1::RehearseRequest>,
@@ -413,7 +415,7 @@ fn create_service_refusal(request: &v1::CreateServiceRequest) -> Status {
 /// A plan's "basis" is a hash of the objects from which the plan was computed. `confirmed_basis` comes from the plan
 /// that the operator saw, and `plan` was computed just now. An empty `confirmed_basis` means that no plan was
 /// confirmed.
-fn check_basis(confirmed_basis: &str, plan: &v1::Plan) -> Result<(), Status> {
+fn check_plan_is_as_confirmed(confirmed_basis: &str, plan: &v1::Plan) -> Result<(), Status> {
     if confirmed_basis.is_empty() || confirmed_basis == plan.basis {
         return Ok(());
     }

@@ -30,7 +30,7 @@ impl PlannedChange {
     }
 
     /// Fails with the first reason for which the plan is blocked, if there is one.
-    pub(crate) fn check_runnable(&self) -> Result<(), Status> {
+    pub(crate) fn check_not_blocked(&self) -> Result<(), Status> {
         match self.plan.checks.iter().find(|check| check.level() == CheckLevel::Blocked) {
             Some(check) => Err(Status::failed_precondition(check.text.clone())),
             None => Ok(()),
@@ -171,17 +171,18 @@ pub(crate) fn first_free_version(docker: &EngineObjects, secret: &VersionedSecre
 }
 
 /// Plans a rotation of the secret: which services get the new version, what may delay them, and what blocks it.
+/// `erases_old` says whether the rotation deletes the old version at its end.
 pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases_old: bool) -> PlannedChange {
     let docker = &snapshot.docker;
-    let effect = if erases_old {
+    let effect_of_deploy = if erases_old {
         "fails if the old version is `external`, and restores it if it has a `file`"
     } else {
         "restores the old version"
     };
     let (_, new_name) = first_free_version(docker, secret, secret.next_number());
     let stack_warning = format!(
-        "the next `docker stack deploy` {effect}; write `external: true` and `name: {new_name}` in the stack file, or \
-         use `wardroom stack deploy`, which keeps the new version"
+        "the next `docker stack deploy` {effect_of_deploy}; write `external: true` and `name: {new_name}` in the stack \
+         file, or use `wardroom stack deploy`, which keeps the new version"
     );
     let detail = "with the new version in the same files";
     let mut change = plan_replacement(snapshot, &secret.version_ids(), PlanAction::Restart, detail, &stack_warning);

@@ -52,7 +52,7 @@ impl Swarm {
         Ok(v1::PruneVersionsResponse {
             plan: Some(snapshot.plan(steps)),
             destroyed: unneeded_versions.into_iter().map(|version| version.name).collect(),
-            index: self.read_index().await,
+            index: self.refresh_and_get_index().await,
         })
     }
 }
@@ -89,14 +89,15 @@ fn old_versions<'a>(
         };
         old_versions.push(OldVersion { version, reason_to_keep });
     }
-    protect_revoked_latest(secret, &mut old_versions);
+    keep_revoked_latest_if_needed(secret, &mut old_versions);
     old_versions
 }
 
 /// Marks the latest version as kept if it is revoked and an older, usable version is being kept. Deleting the revoked
 /// version would make the older one the latest, and therefore current again.
-fn protect_revoked_latest(secret: &VersionedSecret, old_versions: &mut [OldVersion<'_>]) {
-    let keeps_usable_version = old_versions.iter().any(|old| old.reason_to_keep.is_some() && !old.version.is_unusable);
+fn keep_revoked_latest_if_needed(secret: &VersionedSecret, old_versions: &mut [OldVersion<'_>]) {
+    let keeps_usable_version =
+        old_versions.iter().any(|old| old.reason_to_keep.is_some() && !old.version.is_revoked_or_unreadable);
     if keeps_usable_version
         && let Some(latest) = secret.latest()
         && let Some(old) = old_versions.iter_mut().find(|old| old.version.number == latest.number)

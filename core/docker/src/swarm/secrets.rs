@@ -16,7 +16,7 @@ use wardroom_engine::json;
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex, password};
 
 use super::plan::{first_free_version, placeholder_refusal, plan_revocation, plan_rotation, services_using};
-use super::{CallResult, Swarm, check_basis, compare_values, not_found, relabel, unsupported_by_docker};
+use super::{CallResult, Swarm, check_plan_is_as_confirmed, compare_values, not_found, relabel, unsupported_by_docker};
 use crate::active_rotations::{self, ActiveRotation};
 use crate::audit_log;
 use crate::earlier_values::DEPLOYED_LABEL;
@@ -30,11 +30,11 @@ use crate::snapshot::versions::{Version, VersionedSecret};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
 /// What the error says that Docker lacks, when a user tries to roll a secret back to an earlier value.
-const ROLLBACK_FEATURE: &str =
+const SECRET_ROLLBACK_FEATURE: &str =
     "secret rollback, because it never returns a secret's value (rotate with a file that contains the earlier value)";
 
 /// Returns the new value that a request specifies: either its bytes, or a generated password of the requested length.
-fn resolve_value(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
+fn given_or_generated_value(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
     match value.and_then(|mut value| value.source.take()) {
         Some(value::Source::Bytes(bytes)) => Ok(SecretBytes::new(bytes)),
         Some(value::Source::Generate(generate)) => {
@@ -47,7 +47,7 @@ fn resolve_value(value: Option<v1::Value>) -> Result<SecretBytes, Status> {
             Ok(password(&OsRandom, length))
         }
         Some(value::Source::From(_)) => Err(unsupported_by_docker("sources")),
-        Some(value::Source::Earlier(_)) => Err(unsupported_by_docker(ROLLBACK_FEATURE)),
+        Some(value::Source::Earlier(_)) => Err(unsupported_by_docker(SECRET_ROLLBACK_FEATURE)),
         None => Err(Status::invalid_argument("a value is required: provide bytes, or a length to generate")),
     }
 }
@@ -104,7 +104,7 @@ impl Swarm {
             return Err(unsupported_by_docker("expiry dates"));
         }
 
-        let value = resolve_value(request.value)?;
+        let value = given_or_generated_value(request.value)?;
         // A secret of this name may have been deleted while containers still have it. Continue its version numbers
         // then, so that the old and the new value can be told apart.
         let number = match existing {
@@ -146,7 +146,7 @@ impl Swarm {
         }
 
         if request.if_changed {
-            let value = resolve_value(request.value.take())?;
+            let value = given_or_generated_value(request.value.take())?;
             if compare_values::is_current(&self.engine, &secret, &value).await? {
                 return Ok(v1::RotateSecretResponse { index: snapshot.index, ..Default::default() });
             }
@@ -159,7 +159,7 @@ impl Swarm {
             request.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
         }
 
-        check_basis(&request.plan_basis, &change.plan)?;
+        check_plan_is_as_confirmed(&request.plan_basis, &change.plan)?;
         let (version, version_name) = first_free_version(&snapshot.docker, &secret, secret.next_number());
         if request.plan_only {
             return Ok(v1::RotateSecretResponse {
@@ -171,14 +171,14 @@ impl Swarm {
             });
         }
 
-        change.check_runnable()?;
-        let value = resolve_value(request.value)?;
+        change.check_not_blocked()?;
+        let value = given_or_generated_value(request.value)?;
         let new = NewVersion { number: version, name: version_name.clone(), value: &value, labels: BTreeMap::new() };
         let StartedRotation { guard, new_version, journal } =
             self.begin_rotation(&secret, new, change.services, request.erase_old).await?;
         let rotation_id = journal.id.clone();
         self.spawn_rotation(guard, new_version, journal);
-        let index = self.read_index().await;
+        let index = self.refresh_and_get_index().await;
         Ok(v1::RotateSecretResponse { plan: Some(change.plan), rotation_id, version, version_name, index })
     }
 
@@ -215,7 +215,7 @@ impl Swarm {
     }
 
     /// Removes one version, or all versions, from the services and marks them as revoked. Their values stay in Docker's
-    /// store until the versions are deleted.
+    /// store until the versions are deleted. Refuses `shred`, which would also replace the store's encryption keys.
     pub(super) async fn revoke_secret(&self, request: v1::RevokeSecretRequest) -> CallResult<v1::RevokeSecretResponse> {
         let snapshot = self.snapshot().await?;
         if request.shred {
@@ -233,24 +233,25 @@ impl Swarm {
 
         let version_ids = to_revoke.version_ids();
         let change = plan_revocation(&snapshot, &secret, &version_ids, revokes_all);
-        check_basis(&request.plan_basis, &change.plan)?;
+        check_plan_is_as_confirmed(&request.plan_basis, &change.plan)?;
         if !request.plan_only {
-            change.check_runnable()?;
+            change.check_not_blocked()?;
             if revokes_all {
                 self.end_rotation_for_revocation(&secret).await?;
             }
             self.remove_from_services(&change.services, &version_ids).await?;
             self.mark_as_revoked(&to_revoke).await?;
         }
-        Ok(v1::RevokeSecretResponse { plan: Some(change.plan), index: self.read_index().await, order: 0 })
+        let index = self.refresh_and_get_index().await;
+        Ok(v1::RevokeSecretResponse { plan: Some(change.plan), index, ..Default::default() })
     }
 
     /// Ends the secret's running rotation, if it has one, by marking it as rolled back. This is for the revocation of
     /// all versions, which leaves the rotation with no version to move the services to.
     async fn end_rotation_for_revocation(&self, secret: &VersionedSecret) -> CallResult<()> {
         let Some((version, journal)) = secret.running_rotation() else { return Ok(()) };
-        let why = "the secret was revoked".to_owned();
-        let mut final_journal = Journal { phase: Phase::RolledBack, why, ..journal.clone() };
+        let failure_reason = "the secret was revoked".to_owned();
+        let mut final_journal = Journal { phase: Phase::RolledBack, failure_reason, ..journal.clone() };
         let result = rotation::store_journal(&self.engine, &version.name(), &mut final_journal, journal.phase).await;
         result.map_err(|error| Status::aborted(format!("{error}; try again")))
     }
@@ -318,7 +319,7 @@ impl Swarm {
             self.engine.delete(&format!("/{}", secret.path_of(version))).await?;
         }
         self.audit("secret.remove", name).await;
-        Ok(v1::RemoveSecretResponse { id: secret.id, index: self.read_index().await })
+        Ok(v1::RemoveSecretResponse { id: secret.id, index: self.refresh_and_get_index().await })
     }
 
     /// Returns the content of one version of a config. Version 0 means the current version.
@@ -352,7 +353,7 @@ impl Swarm {
             self.engine.edit(&path, |spec| relabel(spec, &request.label_add, &request.label_rm)).await?;
         }
         self.audit_with_detail("secret.update", &secret.name, "labels").await;
-        Ok(v1::UpdateSecretResponse { id: secret.id, index: self.read_index().await })
+        Ok(v1::UpdateSecretResponse { id: secret.id, index: self.refresh_and_get_index().await })
     }
 
     /// Resumes or cancels an unfinished rotation. This process then runs the rotation, or its rollback.
@@ -366,7 +367,7 @@ impl Swarm {
             return Err(not_found("running rotation", &request.reference));
         };
         // Cancelling a rotation that is already rolling back only resumes that rollback.
-        let is_resuming = request.action() == RotationAction::Resume || journal.phase == Phase::Back;
+        let is_resuming = request.action() == RotationAction::Resume || journal.phase == Phase::RollingBack;
         if is_resuming {
             self.check_may_resume(secret, version, &journal.id).await?;
         }
@@ -387,10 +388,10 @@ impl Swarm {
         // a rollback can start only after that run has stopped.
         if let Some(guard) = ActiveRotation::begin(&journal.id) {
             self.spawn_rotation(guard, new_version, journal);
-        } else if journal.phase == Phase::Back {
+        } else if journal.phase == Phase::RollingBack {
             self.spawn_rollback_when_stopped(new_version, journal);
         }
-        Ok(v1::SteerRotationResponse { rotation_id, index: self.read_index().await })
+        Ok(v1::SteerRotationResponse { rotation_id, index: self.refresh_and_get_index().await })
     }
 
     /// Fails if this process must not resume the rotation to `version`. That is the case if a wardroom cluster syncs
@@ -409,7 +410,7 @@ impl Swarm {
     /// Switches the journal of the rotation to `version` to a rollback, unless it is already rolling back.
     async fn cancel_rotation(&self, version: &Version, journal: &mut Journal) -> CallResult<()> {
         let old_phase = journal.phase;
-        if old_phase == Phase::Back {
+        if old_phase == Phase::RollingBack {
             return Ok(());
         }
         if old_phase == Phase::Erasing {
@@ -419,8 +420,8 @@ impl Swarm {
             ));
         }
 
-        journal.phase = Phase::Back;
-        "called off".clone_into(&mut journal.why);
+        journal.phase = Phase::RollingBack;
+        "called off".clone_into(&mut journal.failure_reason);
         let was_written = journal.write(&self.engine, &version.docker.id, old_phase).await?;
         if !was_written {
             return Err(Status::aborted("the rotation has changed in the meantime; check its progress and try again"));
@@ -443,7 +444,7 @@ impl Swarm {
             };
             swarm.spawn_rotation(guard, new_version, journal);
             // Read the Swarm now, so that watching clients see at once that the rollback is running.
-            swarm.read_index().await;
+            swarm.refresh_and_get_index().await;
         });
     }
 }
@@ -458,9 +459,9 @@ fn new_journal(secret: &VersionedSecret, from: &Version, services: Vec<RotatedSe
         from: from.name(),
         from_number: from.number,
         phase: Phase::Rolling,
-        erases: erases_old,
-        why: String::new(),
-        by: format!("{}@{}", caller.user, caller.host),
+        erases_old,
+        failure_reason: String::new(),
+        started_by: format!("{}@{}", caller.user, caller.host),
         began_ms: Timestamp::now().as_millisecond(),
         ended_ms: 0,
         services,
@@ -496,7 +497,7 @@ fn find_rotation<'a>(
 /// Returns the content of version `number` of a config, for a rollback. Fails for a secret, whose value is unreadable.
 fn earlier_config_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<u8>> {
     if !secret.is_config() {
-        return Err(unsupported_by_docker(ROLLBACK_FEATURE));
+        return Err(unsupported_by_docker(SECRET_ROLLBACK_FEATURE));
     }
     match secret.stored_versions().find(|version| version.number == number && !version.is_revoked()) {
         Some(version) => decode_config(version),

@@ -61,7 +61,7 @@ impl Swarm {
         });
         edit.await?;
         self.audit("service.update", name).await;
-        Ok(v1::UpdateServiceResponse { id, index: self.read_index().await, plan: None })
+        Ok(v1::UpdateServiceResponse { id, index: self.refresh_and_get_index().await, plan: None })
     }
 
     /// Changes the grants of several services. All changes are checked before the first service is updated.
@@ -89,7 +89,7 @@ impl Swarm {
                 self.audit_with_detail("service.update", &service.spec.name, "secrets").await;
             }
         }
-        Ok(v1::UpdateGrantsResponse { plan: Some(snapshot.plan(steps)), index: self.read_index().await })
+        Ok(v1::UpdateGrantsResponse { plan: Some(snapshot.plan(steps)), index: self.refresh_and_get_index().await })
     }
 
     pub(super) async fn remove_service(
@@ -101,7 +101,7 @@ impl Swarm {
         let id = service.id.clone();
         self.engine.delete(&format!("/services/{id}")).await?;
         self.audit("service.remove", &service.spec.name).await;
-        Ok(v1::RemoveServiceResponse { id, index: self.read_index().await })
+        Ok(v1::RemoveServiceResponse { id, index: self.refresh_and_get_index().await })
     }
 
     pub(super) async fn rollback_service(
@@ -120,7 +120,7 @@ impl Swarm {
             self.engine.post(&path, &service.spec.raw).await?;
             self.audit("service.rollback", &name).await;
         }
-        Ok(v1::RollbackServiceResponse { id, index: self.read_index().await, plan: Some(plan) })
+        Ok(v1::RollbackServiceResponse { id, index: self.refresh_and_get_index().await, plan: Some(plan) })
     }
 }
 
@@ -257,7 +257,7 @@ fn usable_version<'a>(secret: &'a VersionedSecret, grant: &Grant) -> Result<&'a 
         let version_suffix = if grant.pinned == 0 { String::new() } else { format!("@{}", grant.pinned) };
         return Err(not_found("secret", &format!("{}{version_suffix}", grant.secret_name)));
     };
-    if version.is_unusable {
+    if version.is_revoked_or_unreadable {
         return Err(Status::failed_precondition(format!(
             "version {} of {name} is revoked; give the secret a new value with `wardroom secret rotate {name}`",
             version.number,
@@ -309,8 +309,8 @@ pub(crate) fn apply_spec_changes(spec: &mut Value, before: &ServiceSpec, after: 
              use `docker service update` for other settings",
         ));
     }
-    let docker: objects::ServiceSpec = json::read(spec);
-    if before.replicas != after.replicas && docker.mode.replicated.is_none() {
+    let docker_spec: objects::ServiceSpec = json::read(spec);
+    if before.replicas != after.replicas && docker_spec.mode.replicated.is_none() {
         return Err(Status::invalid_argument("scale can only be used with replicated mode"));
     }
 
@@ -327,7 +327,7 @@ pub(crate) fn apply_spec_changes(spec: &mut Value, before: &ServiceSpec, after: 
     if before.labels != after.labels {
         // `after` has none of wardroom's internal labels, because clients do not see them. Carry them over from
         // Docker's spec, so that they are not lost.
-        let mut labels = docker.labels;
+        let mut labels = docker_spec.labels;
         labels.retain(|label, _| is_internal_label(label));
         labels.extend(after.labels.clone());
         *field_mut(spec, "/Labels") = json!(labels);

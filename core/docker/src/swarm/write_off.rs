@@ -29,9 +29,9 @@ impl Swarm {
         let secret_id = snapshot.secret(reference).map(|secret| secret.id).unwrap_or_default();
         let mut copies = snapshot.docker.lost_copies.clone();
         copies.retain(|copy| {
-            let matches_secret = copy.secret_id == secret_id || matches_filter(reference, &copy.secret_name);
+            let matches_secret = copy.secret_id == secret_id || is_empty_or_same_name(reference, &copy.secret_name);
             let matches_version = *version == 0 || copy.version == *version;
-            matches_secret && matches_version && matches_filter(hostname, &copy.hostname)
+            matches_secret && matches_version && is_empty_or_same_name(hostname, &copy.hostname)
         });
         if copies.is_empty() {
             return Err(Status::not_found(
@@ -51,12 +51,12 @@ impl Swarm {
             }
         }
         let written_off = plan.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect();
-        Ok(v1::WriteOffCopiesResponse { plan: Some(plan), written_off, index: self.read_index().await })
+        Ok(v1::WriteOffCopiesResponse { plan: Some(plan), written_off, index: self.refresh_and_get_index().await })
     }
 }
 
 /// Whether `name` equals the filter, ignoring case. An empty filter matches every name.
-fn matches_filter(filter: &str, name: &str) -> bool {
+fn is_empty_or_same_name(filter: &str, name: &str) -> bool {
     filter.is_empty() || filter.eq_ignore_ascii_case(name)
 }
 

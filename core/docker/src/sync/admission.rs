@@ -36,8 +36,9 @@ pub(super) enum Refusal {
     Owned { name: String, owner: Owner },
 }
 
-/// Checks that the service `owner` may write `file` into the Swarm. `existing` is the secret that Docker already stores
-/// under the file's name, if any.
+/// Checks that `owner`, the service in wardroom that syncs `file`, may write it into the Swarm. `existing` is the
+/// secret that Docker already stores under the file's name, if any. `may_take_over` allows overwriting that secret if
+/// no service syncs it yet.
 pub(super) fn check(
     docker: &EngineObjects,
     existing: Option<&VersionedSecret>,

@@ -29,7 +29,8 @@ pub(super) enum Chore<'a> {
     Delete(&'a Version),
 }
 
-/// Returns the chores that can be done now for `secret`, in the order in which to do them.
+/// Returns the cleanup steps ("chores") that can be done now for `secret`, in the order in which to do them: first
+/// taking old or revoked versions out of the services, and then deleting those versions.
 ///
 /// `current` is the version that the services should use, or `None` if the wardroom cluster no longer provides a value
 /// for the secret. While a rotation is running, only revoked versions are cleaned up.
@@ -40,8 +41,8 @@ pub(super) fn plan<'a>(
     copies: &Copies,
 ) -> Vec<Chore<'a>> {
     let is_rotating = secret.running_rotation().is_some();
-    let is_fully_revoked = current.is_none() && secret.latest().is_some_and(|latest| copies.is_revoked(latest));
-    let planner = Planner { docker, secret, current, copies, is_rotating, is_fully_revoked };
+    let are_all_versions_revoked = current.is_none() && secret.latest().is_some_and(|latest| copies.is_revoked(latest));
+    let planner = ChorePlanner { docker, secret, current, copies, is_rotating, are_all_versions_revoked };
 
     let mut chores: Vec<Chore<'a>> =
         docker.services.iter().filter_map(|service| planner.service_chore(service)).collect();
@@ -59,7 +60,7 @@ pub(super) fn plan<'a>(
 }
 
 /// Everything that is needed to decide which cleanup steps one synced secret needs.
-struct Planner<'a, 'b> {
+struct ChorePlanner<'a, 'b> {
     docker: &'a EngineObjects,
     secret: &'a VersionedSecret,
     /// The version that the services should use, or `None` if the wardroom cluster no longer provides a value for the
@@ -69,10 +70,10 @@ struct Planner<'a, 'b> {
     is_rotating: bool,
     /// Whether the latest version is revoked and no new value replaces it. All versions are then treated as revoked, so
     /// that the next stack deployment fails instead of getting an earlier value.
-    is_fully_revoked: bool,
+    are_all_versions_revoked: bool,
 }
 
-impl<'a> Planner<'a, '_> {
+impl<'a> ChorePlanner<'a, '_> {
     /// Returns the chore that takes revoked or outdated versions out of the service, if it needs one.
     ///
     /// Revoked versions are taken out at once. Outdated ones are replaced only when that disturbs neither a rotation
@@ -84,7 +85,7 @@ impl<'a> Planner<'a, '_> {
             return None;
         }
 
-        let should_move_forward = self.lacks_current(&used_versions)
+        let should_move_forward = self.lacks_current_version(&used_versions)
             && !self.is_rotating
             && deployments::find_obstacle(self.docker, service).is_none();
         let replaced_ids: BTreeSet<String> = used_versions
@@ -107,7 +108,7 @@ impl<'a> Planner<'a, '_> {
     ///
     /// A service that mounts an earlier version next to the current one is not behind. It needs both, for example to
     /// check older signatures.
-    fn lacks_current(&self, used_versions: &[&Version]) -> bool {
+    fn lacks_current_version(&self, used_versions: &[&Version]) -> bool {
         let Some(current) = self.current else { return false };
         used_versions.iter().all(|version| version.number != current.number)
     }
@@ -125,7 +126,7 @@ impl<'a> Planner<'a, '_> {
     /// That applies to a revoked latest version while Docker still has an earlier one that is not revoked. If the
     /// latest version were deleted first, the earlier one would become current again.
     fn must_outlast_earlier_versions(&self, version: &Version) -> bool {
-        if !self.is_fully_revoked || !self.is_latest(version) {
+        if !self.are_all_versions_revoked || !self.is_latest(version) {
             return false;
         }
         self.secret.stored_versions().any(|other| other.number < version.number && !self.copies.is_revoked(other))
@@ -181,7 +182,7 @@ impl<'a> Planner<'a, '_> {
     }
 
     fn counts_as_revoked(&self, version: &Version) -> bool {
-        self.is_fully_revoked || self.copies.is_revoked(version)
+        self.are_all_versions_revoked || self.copies.is_revoked(version)
     }
 
     fn is_latest(&self, version: &Version) -> bool {

@@ -16,11 +16,11 @@ use crate::snapshot::versions::{Version, VersionedSecret};
 
 /// When the cleanup updates a service, it records this text in a label of the service, as the author of the update. A
 /// rotation records its own id there instead.
-const AUTHOR: &str = "sync";
+const SYNC_UPDATE_AUTHOR: &str = "sync";
 
 /// The situation in which a secret is cleaned up. It determines which version the services should use.
 #[derive(Clone, Copy)]
-pub(super) enum Situation<'a> {
+pub(super) enum CleanupSituation<'a> {
     /// The services should use `current`, which has the content of `file`.
     FileWritten { current: &'a Version, file: &'a SyncedFile },
     /// A rotation is moving the services to the version that is current in Docker.
@@ -39,12 +39,12 @@ impl SwarmSync {
         &mut self,
         docker: &EngineObjects,
         secret: &VersionedSecret,
-        situation: Situation<'_>,
+        situation: CleanupSituation<'_>,
     ) -> Result<bool, SecretError> {
         let current = match situation {
-            Situation::FileWritten { current, .. } => Some(current),
-            Situation::Rotating => secret.current(),
-            Situation::NoFile => None,
+            CleanupSituation::FileWritten { current, .. } => Some(current),
+            CleanupSituation::Rotating => secret.current(),
+            CleanupSituation::NoFile => None,
         };
         let mut deleted_names = Vec::new();
         let mut has_changed = false;
@@ -70,7 +70,7 @@ impl SwarmSync {
         let base_name = display_name(&secret.name);
         let had_base_name = secret.stored_versions().any(|version| version.docker.spec.name == base_name);
         let lacks_base_name = !had_base_name || deleted_names.contains(&base_name);
-        if lacks_base_name && let Situation::FileWritten { current, file } = situation {
+        if lacks_base_name && let CleanupSituation::FileWritten { current, file } = situation {
             self.create_with_base_name(file, current.number, &current.docker.spec.templating).await?;
             has_changed = true;
         }
@@ -105,7 +105,7 @@ impl SwarmSync {
                 self.move_forward(docker, service, from, to).await?;
             }
             Chore::Remove { service, from } => {
-                deployments::update_files(engine, service, AUTHOR, |_file_name, version| {
+                deployments::update_files(engine, service, SYNC_UPDATE_AUTHOR, |_file_name, version| {
                     if from.contains(&version.id) { FileChange::Remove } else { FileChange::Keep }
                 })
                 .await?;
@@ -139,10 +139,11 @@ impl SwarmSync {
         from: &BTreeSet<String>,
         to: &VersionName,
     ) -> Result<(), EngineError> {
-        let was_updated = deployments::update_files(&self.swarm.engine, service, AUTHOR, |_file_name, version| {
-            if from.contains(&version.id) { FileChange::SwitchTo(to.clone()) } else { FileChange::Keep }
-        })
-        .await?;
+        let was_updated =
+            deployments::update_files(&self.swarm.engine, service, SYNC_UPDATE_AUTHOR, |_file_name, version| {
+                if from.contains(&version.id) { FileChange::SwitchTo(to.clone()) } else { FileChange::Keep }
+            })
+            .await?;
         if was_updated {
             self.specs_before_move.insert((service.id.clone(), to.id.clone()), service.spec.raw.clone());
             self.copies.record_move_forward(&service.spec.name, &to.id, docker.now_ms);

@@ -23,9 +23,9 @@ const HOSTNAMES_MAX: usize = 8;
 #[derive(Default)]
 pub(super) struct Copies {
     /// The values in each Docker secret or config, by Docker's id of that object.
-    contents: BTreeMap<String, Vec<ValueId>>,
+    values_by_docker_id: BTreeMap<String, Vec<ValueId>>,
     /// Which values are in containers on which nodes. For a node that is down or removed, this is what was last known.
-    on_nodes: BTreeSet<NodeCopy>,
+    values_on_nodes: BTreeSet<NodeCopy>,
     /// The values that the wardroom cluster has destroyed.
     destroyed: BTreeSet<ValueId>,
     /// The values that the wardroom cluster has revoked.
@@ -101,8 +101,8 @@ impl Copies {
     pub(super) fn load_records(&mut self, records: &[v1::SwarmValue]) {
         // Take the copies on nodes from the records only if this sync task tracks no values yet, as after its start.
         // Otherwise its own view of the nodes is more recent than the managers'.
-        let tracks_no_values = self.contents.is_empty();
-        self.contents.clear();
+        let tracks_no_values = self.values_by_docker_id.is_empty();
+        self.values_by_docker_id.clear();
         self.destroyed.clear();
         self.revoked.clear();
 
@@ -110,10 +110,10 @@ impl Copies {
             let value = ValueId { secret_id: record.secret_id.clone(), version: record.version };
             let copy = record.copy.clone().unwrap_or_default();
             if tracks_no_values {
-                self.on_nodes.extend(recorded_node_copies(&value, &copy));
+                self.values_on_nodes.extend(recorded_node_copies(&value, &copy));
             }
             for id in copy.ids {
-                self.contents.entry(id).or_default().push(value.clone());
+                self.values_by_docker_id.entry(id).or_default().push(value.clone());
             }
             if record.destroyed {
                 self.destroyed.insert(value.clone());
@@ -124,16 +124,17 @@ impl Copies {
         }
     }
 
-    /// Updates what is known about the copies from a new read of the Swarm. The values in a Docker secret are taken
-    /// from its label, but only if that label names `owner`. A label without values marks a secret that was in the
-    /// Swarm before syncing began, which is not tracked.
-    pub(super) fn observe(&mut self, docker: &EngineObjects, owner: &Owner) {
+    /// Updates which Docker secrets and which nodes have the wardroom cluster's values, from a new read of the Swarm.
+    ///
+    /// Only the Docker secrets that are labeled as synced by the service `owner` count. The label also lists the values
+    /// in the secret. That list is empty for a secret that was in the Swarm before syncing began, which is skipped.
+    pub(super) fn update_from_swarm(&mut self, docker: &EngineObjects, owner: &Owner) {
         for object in docker.versions() {
             if let Some(label) = OwnerLabel::from_labels(&object.spec.labels)
                 && label.owner == *owner
                 && !label.values.is_empty()
             {
-                self.contents.insert(object.id.clone(), label.values);
+                self.values_by_docker_id.insert(object.id.clone(), label.values);
             }
         }
         self.update_service_names(docker);
@@ -151,10 +152,10 @@ impl Copies {
     }
 
     /// Forgets the copies on ready nodes, which can be worked out again from Docker's tasks. Copies on nodes that are
-    /// down or were removed are kept, as long as their value is still being tracked.
+    /// down or were removed are kept, as long as their value is listed in `values_by_docker_id`.
     fn keep_only_unreachable_copies(&mut self, docker: &EngineObjects) {
-        let tracked_values: BTreeSet<&ValueId> = self.contents.values().flatten().collect();
-        self.on_nodes = std::mem::take(&mut self.on_nodes)
+        let tracked_values: BTreeSet<&ValueId> = self.values_by_docker_id.values().flatten().collect();
+        self.values_on_nodes = std::mem::take(&mut self.values_on_nodes)
             .into_iter()
             .filter(|copy| tracked_values.contains(&copy.value))
             .filter_map(|copy| copy.keep_if_unreachable(docker))
@@ -166,8 +167,8 @@ impl Copies {
         for task in docker.tasks.iter().filter(|task| task.has_container()) {
             let Some(node) = docker.node_of(task) else { continue };
             let version_ids = task.spec.container_spec.references().map(Reference::version_id);
-            for value in version_ids.filter_map(|id| self.contents.get(id)).flatten() {
-                self.on_nodes.insert(NodeCopy {
+            for value in version_ids.filter_map(|id| self.values_by_docker_id.get(id)).flatten() {
+                self.values_on_nodes.insert(NodeCopy {
                     value: value.clone(),
                     swarm_id: docker.swarm.id.clone(),
                     hostname: node.description.hostname.clone(),
@@ -201,7 +202,7 @@ impl Copies {
     /// Returns which of the wardroom cluster's values a Docker secret or config contains. The result is empty if its
     /// content did not come from the cluster.
     pub(super) fn values_of(&self, version: &Version) -> &[ValueId] {
-        self.contents.get(&version.docker.id).map(Vec::as_slice).unwrap_or_default()
+        self.values_by_docker_id.get(&version.docker.id).map(Vec::as_slice).unwrap_or_default()
     }
 
     /// Whether the version contains a value that the cluster has revoked.
@@ -228,7 +229,7 @@ impl Copies {
         // For each value, the ids of the Docker secrets and configs that contain it.
         let mut ids_by_value: BTreeMap<&ValueId, Vec<String>> =
             pending_values.iter().map(|value| (*value, Vec::new())).collect();
-        for (id, values) in &self.contents {
+        for (id, values) in &self.values_by_docker_id {
             for value in values {
                 ids_by_value.entry(value).or_default().push(id.clone());
             }
@@ -252,7 +253,7 @@ impl Copies {
     /// Lists the nodes that went down or were removed while they had the value.
     fn unreachable_nodes_with(&self, value: &ValueId) -> Vec<String> {
         let mut nodes = BTreeSet::new();
-        for copy in &self.on_nodes {
+        for copy in &self.values_on_nodes {
             if copy.value == *value && copy.node_state != NodeState::Ready {
                 let is_removed = copy.node_state == NodeState::Removed;
                 nodes.insert(LostSwarmNode { hostname: &copy.hostname, is_removed }.to_string());
@@ -354,7 +355,7 @@ impl Copies {
     /// Whether the service's spec contains a later version of the secret that `value` belongs to.
     fn has_later_version(&self, service: &Service, value: &ValueId) -> bool {
         let mut values_in_spec =
-            service.spec.version_ids().into_iter().filter_map(|id| self.contents.get(id)).flatten();
+            service.spec.version_ids().into_iter().filter_map(|id| self.values_by_docker_id.get(id)).flatten();
         values_in_spec.any(|other| other.secret_id == value.secret_id && other.version > value.version)
     }
 }

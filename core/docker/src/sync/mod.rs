@@ -71,7 +71,7 @@ use self::copies::Copies;
 use self::secret::{FileState, SecretError, SecretState};
 use crate::names::display_name;
 pub use crate::owner::{Owner, ValueId};
-use crate::rotation::Timers;
+use crate::rotation::StallTimers;
 pub use crate::rotation_journal::Progress;
 use crate::snapshot::{EVENT_DELAY, Poller};
 use crate::swarm::Swarm;
@@ -144,9 +144,9 @@ pub struct SwarmSync {
     files: BTreeMap<String, FileState>,
     /// The file contents that Docker has refused, each with Docker's error message, so that they are not sent again. A
     /// content is identified by the secret versions that it consists of.
-    refused_contents: BTreeMap<Vec<ValueId>, String>,
+    refusals_by_content: BTreeMap<Vec<ValueId>, String>,
     /// The timers of each unfinished rotation, by the id of the rotation.
-    timers: BTreeMap<String, Timers>,
+    timers: BTreeMap<String, StallTimers>,
     /// The spec that a service had before the cleanup updated it to another version, keyed by the ids of the service
     /// and of that version. If Docker rolls the service back to this spec, the update has failed and is not repeated.
     specs_before_move: BTreeMap<(String, String), Value>,
@@ -166,7 +166,7 @@ impl SwarmSync {
             may_take_over,
             copies: Copies::default(),
             files: BTreeMap::new(),
-            refused_contents: BTreeMap::new(),
+            refusals_by_content: BTreeMap::new(),
             timers: BTreeMap::new(),
             specs_before_move: BTreeMap::new(),
         }
@@ -174,14 +174,15 @@ impl SwarmSync {
 
     /// Checks that this node's engine is a manager and can read the Swarm, without changing anything.
     pub async fn check(&self) -> Result<(), SyncError> {
-        self.check_role().await?;
+        self.check_is_unlocked_manager().await?;
         self.swarm.poller.read().await.map(drop).map_err(SyncError::Read)
     }
 
-    /// Syncs `files` into the Swarm and publishes the progress in `status`. Returns only if the task has to be
-    /// replaced. If the Swarm cannot be read, this first retries for up to `UNREACHABLE_MAX`.
+    /// Syncs `files` into the Swarm and publishes the progress in `status`. Returns only with an error that ends this
+    /// sync task, after which wardroom's managers start a new one. If the Swarm cannot be read, this first retries for
+    /// up to `UNREACHABLE_MAX`.
     ///
-    /// `recorded_copies` are the copies in the Swarm that the managers have recorded from earlier reports.
+    /// `recorded_copies` say where in the Swarm each secret value was, according to earlier reports to those managers.
     pub async fn run(
         &mut self,
         files: &[SyncedFile],
@@ -197,7 +198,7 @@ impl SwarmSync {
             let Err(error) = self.sync_until_error(files, status, &mut failing_since).await;
             // If the engine has been locked or demoted, report that instead: it is the likely cause, and retries do not
             // help.
-            if let Err(role_error) = self.check_role().await {
+            if let Err(role_error) = self.check_is_unlocked_manager().await {
                 return role_error;
             }
 
@@ -270,7 +271,7 @@ impl SwarmSync {
     async fn run_round(&mut self, files: &[SyncedFile]) -> Result<RoundResult, SyncError> {
         let snapshot = self.swarm.poller.read().await.map_err(SyncError::Read)?;
         let docker = &snapshot.docker;
-        self.copies.observe(docker, &self.owner);
+        self.copies.update_from_swarm(docker, &self.owner);
         let unfinished_rotations: BTreeSet<String> = docker.unfinished_journals().map(|journal| journal.id).collect();
         self.timers.retain(|rotation_id, _| unfinished_rotations.contains(rotation_id));
 
@@ -330,7 +331,7 @@ impl SwarmSync {
 
     /// Fails if the Docker Engine reports that it is locked, or that it is not a Swarm manager. An engine that is
     /// starting or unreachable passes the check, because it may recover.
-    async fn check_role(&self) -> Result<(), SyncError> {
+    async fn check_is_unlocked_manager(&self) -> Result<(), SyncError> {
         let Ok(info) = self.swarm.engine.info().await else { return Ok(()) };
         match info.swarm.local_node_state.as_str() {
             "locked" => Err(SyncError::Locked),

@@ -6,7 +6,7 @@
 use tonic::Status;
 use wardroom_engine::EngineError;
 
-use super::cleanup::Situation;
+use super::cleanup::CleanupSituation;
 use super::{Progress, SwarmSync, SyncedFile};
 use crate::owner::ValueId;
 use crate::rotation::RotationError;
@@ -45,11 +45,11 @@ pub(super) struct FileState {
     /// The id of the only rotation that is expected for this secret: the one that this sync task has started, or one
     /// that was already running when the content arrived. Any other rotation was started by another client.
     rotation_id: Option<String>,
-    stage: Stage,
+    stage: SyncStage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Stage {
+pub(super) enum SyncStage {
     /// The content has not been written to the Swarm yet.
     New,
     /// The task has written the content to the Swarm, or has found that it is already there.
@@ -73,14 +73,15 @@ impl SwarmSync {
     ) -> Result<SecretState, SecretError> {
         let running_rotation_id =
             secret.and_then(VersionedSecret::running_rotation).map(|(_, journal)| journal.id.clone());
-        // A rotation that is already running when the file's content is first seen counts as expected.
+        // Remember which rotation was running when this content was first seen. If a different one appears that this
+        // task has not started, another client has started it.
         let file_state = self.files.entry(file.name.clone()).or_insert_with(|| FileState {
             values: file.values.clone(),
             rotation_id: running_rotation_id.clone(),
-            stage: Stage::New,
+            stage: SyncStage::New,
         });
         let expected_rotation_id = file_state.rotation_id.clone();
-        let is_unwritten = file_state.stage == Stage::New;
+        let is_unwritten = file_state.stage == SyncStage::New;
 
         if let Some(secret) = secret
             && self.owns(secret)
@@ -100,7 +101,7 @@ impl SwarmSync {
         {
             SecretState::Refused(reason)
         } else if is_unwritten {
-            self.write(docker, secret, file).await?
+            self.write_file(docker, secret, file).await?
         } else {
             SecretState::InSync
         };
@@ -127,7 +128,7 @@ impl SwarmSync {
                 && journal.id == rotation_id
                 && journal.is_rollback()
             {
-                return Some(journal.why.clone());
+                return Some(journal.failure_reason.clone());
             }
         }
         None
@@ -147,22 +148,24 @@ impl SwarmSync {
             return Err(SecretError::ChangedByOtherClient);
         }
 
-        let has_changed = self.clean_up_versions(docker, secret, Situation::FileWritten { current, file }).await?;
+        let has_changed =
+            self.clean_up_versions(docker, secret, CleanupSituation::FileWritten { current, file }).await?;
         if has_changed {
             return Ok(SecretState::Changed);
         }
-        self.set_stage(file, Stage::Finished);
+        self.set_sync_stage(file, SyncStage::Finished);
         Ok(SecretState::InSync)
     }
 
     /// Records how far the file has been synced, and that no rotation of its secret is expected from now on.
-    pub(super) fn set_stage(&mut self, file: &SyncedFile, stage: Stage) {
+    pub(super) fn set_sync_stage(&mut self, file: &SyncedFile, stage: SyncStage) {
         self.files.insert(file.name.clone(), FileState { values: file.values.clone(), rotation_id: None, stage });
     }
 
     /// Records that this task has written the file by starting a rotation.
     pub(super) fn set_written_by_rotation(&mut self, file: &SyncedFile, rotation_id: String) {
-        let state = FileState { values: file.values.clone(), rotation_id: Some(rotation_id), stage: Stage::Written };
+        let state =
+            FileState { values: file.values.clone(), rotation_id: Some(rotation_id), stage: SyncStage::Written };
         self.files.insert(file.name.clone(), state);
     }
 
@@ -181,7 +184,7 @@ impl SwarmSync {
         if let Some(state) = self.continue_rotation(docker, secret, wanted_file).await? {
             return Ok(state);
         }
-        let has_changed = self.clean_up_versions(docker, secret, Situation::NoFile).await?;
+        let has_changed = self.clean_up_versions(docker, secret, CleanupSituation::NoFile).await?;
         Ok(if has_changed { SecretState::Changed } else { SecretState::InSync })
     }
 
@@ -191,6 +194,6 @@ impl SwarmSync {
 
     /// Whether the services have been moved to the current content of the file.
     pub(super) fn is_finished(&self, file: &SyncedFile) -> bool {
-        self.files.get(&file.name).is_some_and(|state| state.stage == Stage::Finished)
+        self.files.get(&file.name).is_some_and(|state| state.stage == SyncStage::Finished)
     }
 }

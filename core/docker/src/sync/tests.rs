@@ -47,7 +47,7 @@ fn chores(secrets: &[Value], services: &[Value], recorded: &[v1::SwarmValue], ha
     let docker = EngineObjects { secrets: list(secrets), services: list(services), now_ms, ..EngineObjects::default() };
     let mut copies = Copies::default();
     copies.load_records(recorded);
-    copies.observe(&docker, &owner());
+    copies.update_from_swarm(&docker, &owner());
     let secret = &docker.versioned_secrets()["db"];
     let current = if has_file { secret.current() } else { None };
     chores::plan(&docker, secret, current, &copies).iter().map(describe).collect()
@@ -130,7 +130,7 @@ fn a_node_that_went_down_or_was_removed_with_a_value_is_reported() {
             tasks: list(tasks),
             ..EngineObjects::default()
         };
-        copies.observe(&docker, &owner());
+        copies.update_from_swarm(&docker, &owner());
         let copies = copies.report(&docker, &[]).values.into_iter().filter_map(|value| value.copy);
         copies.map(|copy| (copy.names.len(), copy.services.len(), copy.unreachable)).collect::<Vec<_>>()
     };
@@ -152,7 +152,7 @@ fn the_report_says_why_a_service_could_not_get_another_version() {
         let (secrets, services) = (list(&[version(1), version(2)]), list(&[service]));
         let docker = EngineObjects { secrets, services, now_ms: 1_600_000_000_000, ..EngineObjects::default() };
         let mut copies = Copies::default();
-        copies.observe(&docker, &owner());
+        copies.update_from_swarm(&docker, &owner());
         copies.report(&docker, &[]).values.remove(0).copy.expect("v1 is stored").services.remove(0).problem
     };
     assert_eq!(problem(web(&[1])), "");
@@ -170,7 +170,7 @@ fn a_new_task_notices_the_nodes_that_were_removed_before_it_started() {
     let mut copies = Copies::default();
     copies.load_records(&[v1::SwarmValue { copy: Some(copy), ..recorded(1, true) }]);
     let docker = EngineObjects::default();
-    copies.observe(&docker, &owner());
+    copies.update_from_swarm(&docker, &owner());
     let reported = copies.report(&docker, &[]).values.into_iter().filter_map(|value| value.copy);
     assert_eq!(reported.flat_map(|copy| copy.unreachable).collect::<Vec<_>>(), ["m2 (removed)"]);
 }

@@ -4,8 +4,8 @@ use serde_json::Value;
 use tonic::{Code, Status};
 use wardroom_engine::json;
 
-use super::cleanup::Situation;
-use super::secret::{SecretError, SecretState, Stage};
+use super::cleanup::CleanupSituation;
+use super::secret::{SecretError, SecretState, SyncStage};
 use super::{SwarmSync, SyncedFile, admission};
 use crate::names::{display_name, version_labels};
 use crate::objects::AnySpec;
@@ -24,7 +24,8 @@ impl SwarmSync {
     /// cleaned up first.
     ///
     /// The rotation is cut short instead if its old version is revoked or deleted, or if its new value is no longer
-    /// wanted. That value is wanted if it is the content of `wanted_file`, or without a file, if it is not revoked.
+    /// wanted. `wanted_file` is what the wardroom cluster wants the secret to contain now. If it is `None`, any value
+    /// that is not revoked counts as wanted.
     pub(super) async fn continue_rotation(
         &mut self,
         docker: &EngineObjects,
@@ -48,7 +49,7 @@ impl SwarmSync {
 
         // Clean up before continuing the rotation. A rotation can wait for a long time, and the removal of revoked
         // versions must not wait with it.
-        let has_changed = self.clean_up_versions(docker, secret, Situation::Rotating).await?;
+        let has_changed = self.clean_up_versions(docker, secret, CleanupSituation::Rotating).await?;
         if has_changed {
             return Ok(Some(SecretState::Changed));
         }
@@ -64,14 +65,15 @@ impl SwarmSync {
             Err(error) => return Err(error.into()),
         };
         if journal.is_rollback() {
-            progress.text = format!("{} is being rolled back ({}): {}", new_version.name, journal.why, progress.text);
+            progress.text =
+                format!("{} is being rolled back ({}): {}", new_version.name, journal.failure_reason, progress.text);
         }
         Ok(Some(SecretState::Waiting(progress)))
     }
 
     /// Writes the file's value to the Swarm, unless this service may not use the name or Docker refuses the value.
     /// Returns `InSync` if the current version already has the value.
-    pub(super) async fn write(
+    pub(super) async fn write_file(
         &mut self,
         docker: &EngineObjects,
         secret: Option<&VersionedSecret>,
@@ -80,14 +82,14 @@ impl SwarmSync {
         if let Err(refusal) = admission::check(docker, secret, file, &self.owner, self.may_take_over) {
             return Ok(SecretState::Refused(refusal.to_string()));
         }
-        if let Some(reason) = self.refused_contents.get(&file.values) {
+        if let Some(reason) = self.refusals_by_content.get(&file.values) {
             return Ok(SecretState::Refused(reason.clone()));
         }
 
         match self.create_or_rotate(docker, secret, file).await {
             // Docker has refused the value itself, for example because it is too large. A retry would not help.
             Err(SecretError::Call(refusal)) if refusal.code() == Code::InvalidArgument => {
-                self.refused_contents.insert(file.values.clone(), refusal.message().to_owned());
+                self.refusals_by_content.insert(file.values.clone(), refusal.message().to_owned());
                 Ok(SecretState::Refused(refusal.message().to_owned()))
             }
             result => result,
@@ -111,7 +113,7 @@ impl SwarmSync {
         let Some(secret) = secret else {
             let no_templating = Value::Null;
             self.create_with_base_name(file, cluster_number, &no_templating).await?;
-            self.set_stage(file, Stage::Written);
+            self.set_sync_stage(file, SyncStage::Written);
             return Ok(SecretState::Changed);
         };
 
@@ -124,7 +126,7 @@ impl SwarmSync {
 
         if compare_values::is_current(&self.swarm.engine, secret, &file.bytes).await? {
             let has_changed = self.label_current_version(secret, &file.values).await?;
-            self.set_stage(file, Stage::Written);
+            self.set_sync_stage(file, SyncStage::Written);
             return Ok(if has_changed { SecretState::Changed } else { SecretState::InSync });
         }
 
@@ -132,7 +134,7 @@ impl SwarmSync {
         let labels = [(OWNER_LABEL.to_owned(), self.owner_label(&file.values))].into();
         let new_version = NewVersion { number, name, value: &file.bytes, labels };
         let services = rotated_services(docker, secret);
-        let erases_old = false; // The chores delete the old version.
+        let erases_old = false; // `clean_up_versions` deletes the old version later.
         let journal = self.swarm.begin_rotation(secret, new_version, services, erases_old).await?.journal;
         self.set_written_by_rotation(file, journal.id);
         Ok(SecretState::Changed)
@@ -217,9 +219,9 @@ impl SwarmSync {
 fn interrupt_rotation(journal: &Journal, is_new_value_wanted: bool, can_roll_back: bool) -> Option<Journal> {
     match journal.phase {
         Phase::Rolling if !can_roll_back => Some(Journal { phase: Phase::Done, ..journal.clone() }),
-        Phase::Back if !can_roll_back => Some(Journal { phase: Phase::RolledBack, ..journal.clone() }),
+        Phase::RollingBack if !can_roll_back => Some(Journal { phase: Phase::RolledBack, ..journal.clone() }),
         Phase::Rolling if !is_new_value_wanted => {
-            Some(Journal { phase: Phase::Back, why: "called off".to_owned(), ..journal.clone() })
+            Some(Journal { phase: Phase::RollingBack, failure_reason: "called off".to_owned(), ..journal.clone() })
         }
         _ => None,
     }
