@@ -19,7 +19,7 @@ use crate::{Definition, Key, Kind, LISTED_MAX, SourceError, SourceRequest, sanit
 const CONTENT_TYPE: &str = "application/x-amz-json-1.1";
 /// The name of a secret that is not expected to exist. To test a source's credentials, wardroom requests this secret,
 /// and the kind of error that AWS returns shows whether the credentials were accepted.
-const MISSING_NAME: &str = "wardroom/is-the-login-good";
+const NONEXISTENT_SECRET_NAME: &str = "wardroom/is-the-login-good";
 /// The errors that AWS returns only after it has accepted the credentials.
 const ERRORS_AFTER_AUTHENTICATION: [&str; 3] =
     ["ResourceNotFoundException", "ParameterNotFound", "AccessDeniedException"];
@@ -64,8 +64,8 @@ impl AwsService {
 /// are the role's temporary credentials. Otherwise they are the keys that are stored in the source's definition.
 async fn credentials(request: &SourceRequest<'_>) -> Result<AwsCredentials, SourceError> {
     let definition = request.definition;
-    if let Some(role_holder) = definition.role_holder() {
-        return instance_role::aws_credentials(request, role_holder).await;
+    if let Some(cloud_role_holder) = definition.cloud_role_holder() {
+        return instance_role::aws_credentials(request, cloud_role_holder).await;
     }
     Ok(AwsCredentials {
         access_key_id: definition.require(Key::AccessKey)?.to_owned(),
@@ -98,8 +98,8 @@ pub(crate) async fn read(
 ) -> Result<SecretBytes, SourceError> {
     let service = AwsService::for_source(request.definition);
     let is_parameter_store = request.definition.kind == Kind::AwsSsm;
-    let is_test = path.is_empty();
-    let name = if is_test { MISSING_NAME } else { path };
+    let is_credentials_test = path.is_empty();
+    let name = if is_credentials_test { NONEXISTENT_SECRET_NAME } else { path };
     let name = if is_parameter_store { parameter_name(name) } else { name.to_owned() };
     let mut query = serde_json::json!({ service.name_parameter: &name });
     if is_parameter_store {
@@ -112,7 +112,7 @@ pub(crate) async fn read(
     }
 
     let error = ErrorResponse::parse(&response);
-    let has_passed_test = is_test && ERRORS_AFTER_AUTHENTICATION.contains(&error.kind.as_str());
+    let has_passed_test = is_credentials_test && ERRORS_AFTER_AUTHENTICATION.contains(&error.kind.as_str());
     if has_passed_test {
         return Ok(SecretBytes::default());
     }

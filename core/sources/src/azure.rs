@@ -32,7 +32,7 @@ const CLOUDS: [Cloud; 3] = [
 const API_VERSION: &str = "7.4";
 /// The name of a secret that is not expected to exist. To test a source's credentials, wardroom requests this secret,
 /// and the kind of error that the vault returns shows whether the token was accepted.
-const MISSING_NAME: &str = "wardroom-is-the-login-good";
+const NONEXISTENT_SECRET_NAME: &str = "wardroom-is-the-login-good";
 
 #[derive(Deserialize)]
 struct TokenResponse {
@@ -73,8 +73,8 @@ struct ListEntry {
     /// The secret's URL, which ends with its name.
     id: String,
     /// Whether the vault manages this secret as a part of a certificate.
-    #[serde(default)]
-    managed: bool,
+    #[serde(default, rename = "managed")]
+    belongs_to_certificate: bool,
 }
 
 #[derive(Deserialize)]
@@ -119,7 +119,7 @@ pub(crate) async fn read(
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
     let endpoint = request.definition.require(Key::Endpoint)?.trim_end_matches('/');
-    if request.is_test {
+    if request.is_credentials_test {
         test_credentials(request, endpoint).await?;
         return Ok(SecretBytes::default());
     }
@@ -136,7 +136,7 @@ pub(crate) async fn read(
 
 /// Checks that the vault accepts the source's token, by requesting a secret that does not exist.
 async fn test_credentials(request: &SourceRequest<'_>, endpoint: &str) -> Result<(), SourceError> {
-    let response = get(request, &secret_url(endpoint, MISSING_NAME)).await?;
+    let response = get(request, &secret_url(endpoint, NONEXISTENT_SECRET_NAME)).await?;
     match (response.status, VaultError::parse(&response).inner_code()) {
         // The vault has refused the request because of where it came from, so no read would succeed.
         (403, "ForbiddenByFirewall" | "ForbiddenByConnection") => Err(describe_error(&response, "the vault")),
@@ -186,7 +186,7 @@ pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Ve
         let page: Page = get_json(request, &url, "the list").await?;
         for entry in page.value {
             let name = entry.id.rsplit('/').next().unwrap_or_default();
-            if !entry.managed && name.starts_with(prefix) {
+            if !entry.belongs_to_certificate && name.starts_with(prefix) {
                 names.push(name.to_owned());
             }
         }
@@ -250,7 +250,7 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
 
     let cloud = find_cloud(request.definition.require(Key::Endpoint)?);
     let resource = format!("https://{}", cloud.vault_domain);
-    let uses_managed_identity = request.definition.role_holder().is_some();
+    let uses_managed_identity = request.definition.cloud_role_holder().is_some();
     let response = if uses_managed_identity {
         instance_role::request_azure_token(request, &percent_encode(&resource)).await?
     } else {
@@ -264,7 +264,8 @@ async fn log_in(request: &SourceRequest<'_>) -> Result<Token, SourceError> {
     Ok(token.access_token)
 }
 
-/// Requests a token for `resource` with the client id and the client secret of an application.
+/// Requests a token with the client id and the client secret of an application. `resource` is the URL of the service
+/// that will accept the token. `default_authority` is the server that issues it, if the source names no other.
 async fn request_application_token(
     request: &SourceRequest<'_>,
     resource: &str,

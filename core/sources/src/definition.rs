@@ -95,7 +95,7 @@ pub struct Definition {
 
 /// Whose cloud role a source uses instead of stored credentials, as chosen with `--role`.
 #[derive(Clone, Copy)]
-pub(crate) enum RoleHolder {
+pub(crate) enum CloudRoleHolder {
     /// The virtual machine on which the manager runs.
     Instance,
     /// The container in which the manager runs.
@@ -136,10 +136,10 @@ impl Definition {
     }
 
     /// Parses the setting [`Key::Role`]. Returns `None` if the source uses no cloud role.
-    pub(crate) fn role_holder(&self) -> Option<RoleHolder> {
+    pub(crate) fn cloud_role_holder(&self) -> Option<CloudRoleHolder> {
         match self.get(Key::Role)? {
-            "container" => Some(RoleHolder::Container),
-            _ => Some(RoleHolder::Instance),
+            "container" => Some(CloudRoleHolder::Container),
+            _ => Some(CloudRoleHolder::Instance),
         }
     }
 

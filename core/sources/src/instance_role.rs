@@ -11,7 +11,7 @@ use jiff::Timestamp;
 use serde::Deserialize;
 use zeroize::Zeroizing;
 
-use crate::definition::RoleHolder;
+use crate::definition::CloudRoleHolder;
 use crate::http_client::HttpResponse;
 use crate::token_cache::Token;
 use crate::{Key, SourceError, SourceRequest};
@@ -52,15 +52,15 @@ impl AwsCredentials {
 /// Returns the AWS credentials of the manager's instance or container. They are cached for most of their lifetime.
 pub(crate) async fn aws_credentials(
     request: &SourceRequest<'_>,
-    role_holder: RoleHolder,
+    cloud_role_holder: CloudRoleHolder,
 ) -> Result<AwsCredentials, SourceError> {
     if let Some(cached_json) = request.token_cache.get(request.definition) {
         return AwsCredentials::parse(&cached_json);
     }
 
-    let response = match role_holder {
-        RoleHolder::Container => request_container_credentials(request).await?,
-        RoleHolder::Instance => request_instance_credentials(request).await?,
+    let response = match cloud_role_holder {
+        CloudRoleHolder::Container => request_container_credentials(request).await?,
+        CloudRoleHolder::Instance => request_instance_credentials(request).await?,
     };
     let json = body_text(&response)?;
     let credentials = AwsCredentials::parse(&json)?;
@@ -75,21 +75,21 @@ async fn request_instance_credentials(request: &SourceRequest<'_>) -> Result<Htt
 
     let token_url = format!("{endpoint}/latest/api/token");
     let lifetime_header = [("X-aws-ec2-metadata-token-ttl-seconds", "21600")];
-    let token = body_text(&send(request, Method::PUT, &token_url, &lifetime_header).await?)?;
+    let token = body_text(&call_metadata_service(request, Method::PUT, &token_url, &lifetime_header).await?)?;
     let token_header = [("X-aws-ec2-metadata-token", token.as_str())];
 
     let roles_url = format!("{endpoint}/{AWS_ROLES_PATH}");
-    let role_names = body_text(&send(request, Method::GET, &roles_url, &token_header).await?)?;
+    let role_names = body_text(&call_metadata_service(request, Method::GET, &roles_url, &token_header).await?)?;
     let role_name = role_names.lines().next().unwrap_or_default();
 
-    send(request, Method::GET, &format!("{endpoint}/{AWS_ROLES_PATH}{role_name}"), &token_header).await
+    call_metadata_service(request, Method::GET, &format!("{endpoint}/{AWS_ROLES_PATH}{role_name}"), &token_header).await
 }
 
 async fn request_container_credentials(request: &SourceRequest<'_>) -> Result<HttpResponse, SourceError> {
     let url = container_credentials_url(request).ok_or("the manager does not run in an AWS container with a role")?;
     let token = container_authorization_token();
     let token_header = token.as_ref().map(|token| ("authorization", token.trim()));
-    send(request, Method::GET, &url, token_header.as_slice()).await
+    call_metadata_service(request, Method::GET, &url, token_header.as_slice()).await
 }
 
 /// The URL of an AWS container's credentials, from the source's definition or else from the environment.
@@ -127,11 +127,11 @@ pub(crate) async fn request_azure_token(
 ) -> Result<HttpResponse, SourceError> {
     let endpoint = request.definition.get(Key::RoleEndpoint).unwrap_or(INSTANCE_ENDPOINT);
     let url = format!("{endpoint}/metadata/identity/oauth2/token?api-version=2018-02-01&resource={resource}");
-    send(request, Method::GET, &url, &[("metadata", "true")]).await
+    call_metadata_service(request, Method::GET, &url, &[("metadata", "true")]).await
 }
 
 /// Sends a request to a metadata service. Any status other than 200 is an error.
-async fn send(
+async fn call_metadata_service(
     request: &SourceRequest<'_>,
     method: Method,
     url: &str,

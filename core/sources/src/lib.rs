@@ -49,8 +49,8 @@ pub const TRIM_SUFFIX: &str = "|trim";
 
 /// Removes what editors add to a value: a byte order mark and one newline at the end. UTF-16 is converted to UTF-8.
 pub fn trim_value(value: &SecretBytes) -> SecretBytes {
-    let without_mark = normalize_to_utf8(value.expose());
-    let mut text = without_mark.as_ref().unwrap_or(value).expose();
+    let converted_if_needed = normalize_to_utf8(value.expose());
+    let mut text = converted_if_needed.as_ref().unwrap_or(value).expose();
     if let Some(line) = text.strip_suffix(b"\n") {
         text = line.strip_suffix(b"\r").unwrap_or(line);
     }
@@ -78,7 +78,7 @@ impl Sources {
         let client_certificate = if definition.kind == Kind::Vault { definition.get(Key::Certificate) } else { None };
         let http = HttpClient::new(definition.get(Key::Roots), client_certificate)?;
         let http = http.with_masked_secrets(definition.secrets());
-        Ok(SourceRequest { definition, http, token_cache: &self.token_cache, is_test: false })
+        Ok(SourceRequest { definition, http, token_cache: &self.token_cache, is_credentials_test: false })
     }
 
     /// Reads the value at `path`, or one of its fields with `path#field`. An empty path only tests the credentials.
@@ -91,8 +91,8 @@ impl Sources {
         path: &'a str,
     ) -> BoxFuture<'a, Result<SourceValue, SourceError>> {
         Box::pin(async move {
-            let request = SourceRequest { is_test: path.is_empty(), ..self.request(definition)? };
-            if request.is_test {
+            let request = SourceRequest { is_credentials_test: path.is_empty(), ..self.request(definition)? };
+            if request.is_credentials_test {
                 // Drop any cached token. Otherwise the test would use that token, and never try the credentials.
                 self.token_cache.remove(definition);
             }
@@ -112,7 +112,7 @@ impl Sources {
                 }
                 Kind::Exec => return Err("a program cannot be called over the network".into()),
             };
-            let expects_value = !request.is_test && !definition.kind.creates_values();
+            let expects_value = !request.is_credentials_test && !definition.kind.creates_values();
             if expects_value && value.is_empty() {
                 return Err(SourceError::missing(format!("the value of {} is empty", sanitize(path))));
             }

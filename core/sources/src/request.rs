@@ -32,7 +32,7 @@ pub(crate) struct SourceRequest<'a> {
     pub(crate) http: HttpClient,
     pub(crate) token_cache: &'a TokenCache,
     /// Whether the request only tests the source's credentials, and reads no value.
-    pub(crate) is_test: bool,
+    pub(crate) is_credentials_test: bool,
 }
 
 /// Splits `path#field` into the path and the field.

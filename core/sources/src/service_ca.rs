@@ -20,13 +20,13 @@ use crate::{Definition, Key, Kind, SourceError, sanitize};
 /// A new CA is valid for ten years.
 const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 86_400);
 /// Certificates are valid from this long before they are issued, because the clocks of other machines may be behind.
-const BACKDATE: Duration = Duration::from_secs(3_600);
+const CLOCK_SKEW_ALLOWANCE: Duration = Duration::from_secs(3_600);
 
 /// The parameters that the certificates of the CA and of services have in common.
 fn certificate_params(common_name: &str, lifetime: Duration) -> CertificateParams {
     let mut params = CertificateParams::default();
     let now = OffsetDateTime::now_utc();
-    params.not_before = now - BACKDATE;
+    params.not_before = now - CLOCK_SKEW_ALLOWANCE;
     params.not_after = now + lifetime;
     params.distinguished_name = rcgen::DistinguishedName::new();
     params.distinguished_name.push(DnType::CommonName, common_name);

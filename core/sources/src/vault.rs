@@ -102,7 +102,7 @@ impl Store<'_> {
     }
 
     /// The end of an error message that suggests `--kv 1`. It is empty if the version of the store is known.
-    fn version_hint(&self) -> &'static str {
+    fn kv_version_hint(&self) -> &'static str {
         if self.kv_version.is_none() { "; for a KV version 1 store, add the source with --kv 1" } else { "" }
     }
 }
@@ -154,7 +154,7 @@ pub(crate) async fn read(
 ) -> Result<SecretBytes, SourceError> {
     let is_token_cached = request.token_cache.get(request.definition).is_some();
     let token = log_in(request).await?;
-    if request.is_test {
+    if request.is_credentials_test {
         check_secret_id_is_reusable(request).await?;
         return Ok(SecretBytes::default());
     }
@@ -238,13 +238,13 @@ async fn read_value(
             Err(_) => Err(SourceError::missing(format!(
                 "{} does not exist, or the credentials are not allowed to read it{}",
                 sanitize(&api_path),
-                store.version_hint()
+                store.kv_version_hint()
             ))),
         },
         403 => Err(SourceError::denied(format!(
             "the credentials are not allowed to read {}, or the mount does not exist{}",
             sanitize(&api_path),
-            store.version_hint()
+            store.kv_version_hint()
         ))),
         _ => Err(describe_error(&response)),
     }
@@ -458,7 +458,7 @@ async fn reject_invalid_token(
         Ok(false) => Err(SourceError::denied(
             "its token is no longer valid; add the source again with a new one (--replace)".to_owned(),
         )),
-        Err(error) if request.is_test => {
+        Err(error) if request.is_credentials_test => {
             Err(error.map_text(|cause| format!("cannot check whether its token is valid: {cause}")))
         }
         Ok(true) | Err(_) => Ok(()),

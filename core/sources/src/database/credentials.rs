@@ -25,9 +25,9 @@ enum Format {
     Json,
     Url,
     /// A connection service file, which PostgreSQL's client library reads from `PGSERVICEFILE` for every connection.
-    Service,
+    ServiceFile,
     /// An option file for the `--defaults-extra-file` option of MariaDB's clients.
-    Options,
+    OptionFile,
 }
 
 impl Format {
@@ -36,8 +36,8 @@ impl Format {
         match (name, engine) {
             (None, _) => Ok(Self::Json),
             (Some("url"), _) => Ok(Self::Url),
-            (Some("service"), Engine::Postgres) => Ok(Self::Service),
-            (Some("options"), Engine::Mariadb) => Ok(Self::Options),
+            (Some("service"), Engine::Postgres) => Ok(Self::ServiceFile),
+            (Some("options"), Engine::Mariadb) => Ok(Self::OptionFile),
             (Some(_), Engine::Postgres) => {
                 Err("the credentials format must be #url or #service; omit the field for JSON".into())
             }
@@ -105,14 +105,14 @@ impl<'a> RolePath<'a> {
                 let tls_option = if requires_tls { "?ssl-mode=REQUIRED" } else { "" };
                 format!("mysql://{account}:{password}@{host}:{port}/{database}{tls_option}")
             }
-            (Format::Service, _) => {
+            (Format::ServiceFile, _) => {
                 let tls_option = if requires_tls { "sslmode=require\n" } else { "" };
                 format!(
                     "[{}]\nhost={host}\nport={port}\ndbname={database}\nuser={account}\npassword={password}\n{}",
                     self.role, tls_option
                 )
             }
-            (Format::Options, _) => {
+            (Format::OptionFile, _) => {
                 // With the prefix `loose-`, a client that does not know the option still starts.
                 let tls_option = if requires_tls { "loose-ssl=1\n" } else { "" };
                 format!("[client]\nhost={host}\nport={port}\nuser={account}\npassword={password}\n{tls_option}")
@@ -164,10 +164,10 @@ mod tests {
         for (engine, format, option) in [
             (Engine::Postgres, Format::Json, "\"sslmode\":\"require\""),
             (Engine::Postgres, Format::Url, "/shop?sslmode=require"),
-            (Engine::Postgres, Format::Service, "\nsslmode=require\n"),
+            (Engine::Postgres, Format::ServiceFile, "\nsslmode=require\n"),
             (Engine::Mariadb, Format::Json, "\"ssl\":true"),
             (Engine::Mariadb, Format::Url, "/shop?ssl-mode=REQUIRED"),
-            (Engine::Mariadb, Format::Options, "\nloose-ssl=1\n"),
+            (Engine::Mariadb, Format::OptionFile, "\nloose-ssl=1\n"),
         ] {
             for tls in [Tls::Never, Tls::IfPossible, Tls::Always] {
                 let server = Server { host: "app_1", port: 5432, database: "shop", tls };

@@ -53,14 +53,13 @@ impl Engine {
 /// changes no others.
 #[derive(Clone, Copy, PartialEq)]
 enum Owner {
-    /// The account does not exist.
-    Nobody,
+    NoSuchAccount,
     Wardroom,
     /// Somebody else has created an account with the same name.
-    Other,
+    SomebodyElse,
     /// The account is not marked as created by wardroom, but there are signs that wardroom created it and the mark was
     /// removed later.
-    Unknown,
+    PossiblyWardroom,
 }
 
 /// One of a role's two accounts, as the server's catalog describes it.
@@ -76,14 +75,14 @@ struct Account {
 impl Account {
     /// Describes an account that does not exist.
     fn missing(name: &str) -> Self {
-        Self { name: name.to_owned(), owner: Owner::Nobody, is_enabled: false, is_member: false }
+        Self { name: name.to_owned(), owner: Owner::NoSuchAccount, is_enabled: false, is_member: false }
     }
 
     /// Fails if the account may belong to somebody else, in which case wardroom must not set its password.
-    fn check_is_available(&self, role: &str) -> Result<(), SourceError> {
+    fn check_belongs_to_nobody_else(&self, role: &str) -> Result<(), SourceError> {
         match self.owner {
-            Owner::Nobody | Owner::Wardroom => Ok(()),
-            Owner::Other | Owner::Unknown => {
+            Owner::NoSuchAccount | Owner::Wardroom => Ok(()),
+            Owner::SomebodyElse | Owner::PossiblyWardroom => {
                 Err(format!("account {} already exists, but does not belong to {role}; rename it", self.name).into())
             }
         }
@@ -153,10 +152,10 @@ pub(crate) async fn check(request: &SourceRequest<'_>, path: &str) -> Result<Vec
     };
     if let Some(RoleAccounts { role, accounts }) = &role_accounts {
         for account in accounts {
-            account.check_is_available(role)?;
+            account.check_belongs_to_nobody_else(role)?;
         }
     }
-    Ok(warnings.iter().map(|warning| one_line(warning)).collect())
+    Ok(warnings.iter().map(|warning| replace_control_characters(warning)).collect())
 }
 
 /// Sets a new password for the account that programs do not use, and returns its credentials as the secret's new value.
@@ -171,11 +170,11 @@ pub(crate) async fn create_credentials(
         None => choose_initial_account(request, &role_path, &accounts).await?,
         Some(current_value) => choose_unused_account(role_path.role, &accounts, current_value)?,
     };
-    account.check_is_available(role_path.role)?;
+    account.check_belongs_to_nobody_else(role_path.role)?;
 
     let password = generate_password(value_request.random_bytes);
     // A lifetime of twice the secret's maximum age leaves time for a rotation that is late.
-    let lifetime = if accounts_expire(request) {
+    let lifetime = if has_expire_accounts_option(request) {
         Some(value_request.max_age.saturating_mul(2).min(PASSWORD_LIFETIME_MAX))
     } else {
         None
@@ -209,8 +208,8 @@ async fn choose_initial_account<'a>(
 ) -> Result<&'a Account, SourceError> {
     check_is_unused(request.definition, first)?;
     check_is_unused(request.definition, second)?;
-    let needs_second =
-        role_path.engine == Engine::Mariadb && mariadb::objects_depend_on(request, role_path.role, second).await?;
+    let needs_second = role_path.engine == Engine::Mariadb
+        && mariadb::has_dependent_triggers_or_routines(request, role_path.role, second).await?;
     Ok(if needs_second { second } else { first })
 }
 
@@ -270,16 +269,16 @@ fn check_is_unused(definition: &Definition, account: &Account) -> Result<(), Sou
 
 /// Disables one of wardroom's accounts, and confirms that it can no longer log in.
 ///
-/// An account that is not marked as wardroom's is left alone. If such an account is enabled and may once have had the
-/// mark, the result is an error, because only an admin can tell whether the account should be disabled.
+/// An account that wardroom has not created is left alone. If it is unclear who has created an enabled account, the
+/// result is an error, because only an admin can tell whether the account should be disabled.
 pub(crate) async fn disable(request: &SourceRequest<'_>, path: &str, name: &str) -> Result<(), SourceError> {
     let role_path = RolePath::parse(request.definition, path)?;
     let account = look_up_account(request, &role_path, name).await?;
     let manual_sql = disable_sql(request.definition, name);
     match account.owner {
         Owner::Wardroom => {}
-        Owner::Unknown if account.is_enabled => return Err(unknown_owner_error(name, &manual_sql)),
-        Owner::Nobody | Owner::Other | Owner::Unknown => return Ok(()),
+        Owner::PossiblyWardroom if account.is_enabled => return Err(unknown_owner_error(name, &manual_sql)),
+        Owner::NoSuchAccount | Owner::SomebodyElse | Owner::PossiblyWardroom => return Ok(()),
     }
 
     match role_path.engine {
@@ -297,7 +296,7 @@ pub(crate) async fn disable(request: &SourceRequest<'_>, path: &str, name: &str)
 pub(crate) async fn end_sessions(request: &SourceRequest<'_>, path: &str, name: &str) -> Result<u32, SourceError> {
     let role_path = RolePath::parse(request.definition, path)?;
     let account = look_up_account(request, &role_path, name).await?;
-    if account.owner == Owner::Other {
+    if account.owner == Owner::SomebodyElse {
         return Ok(0);
     }
     if account.is_enabled {
@@ -353,13 +352,13 @@ async fn look_up_account(
 }
 
 /// Whether the source was added with `--expire-accounts`.
-fn accounts_expire(request: &SourceRequest<'_>) -> bool {
+fn has_expire_accounts_option(request: &SourceRequest<'_>) -> bool {
     request.definition.get(Key::ExpireAccounts).is_some()
 }
 
 /// Replaces the control characters in a message that contains names from the server. Unlike [`sanitize`], this neither
 /// escapes nor shortens the text, so an admin can still copy the statements in it and run them.
-fn one_line(text: &str) -> String {
+fn replace_control_characters(text: &str) -> String {
     text.replace(char::is_control, "?")
 }
 
@@ -371,14 +370,14 @@ fn missing_role_error(role: &str) -> SourceError {
 
 /// The error for a failed test of a password that wardroom has just set.
 fn new_password_error(account: &str, error: SourceError) -> SourceError {
-    as_setup_error(error).map_text(|cause| format!("{account} cannot log in with its new password: {cause}"))
+    denial_as_setup_error(error).map_text(|cause| format!("{account} cannot log in with its new password: {cause}"))
 }
 
 /// Changes the kind of an error from `PermissionDenied` to `Other`.
 ///
 /// If the database rejects one of wardroom's own logins, the source is set up wrongly. With `PermissionDenied`, it
 /// would look as if the operator lacked a permission in wardroom.
-fn as_setup_error(error: SourceError) -> SourceError {
+fn denial_as_setup_error(error: SourceError) -> SourceError {
     if error.kind == ErrorKind::PermissionDenied { SourceError { kind: ErrorKind::Other, ..error } } else { error }
 }
 

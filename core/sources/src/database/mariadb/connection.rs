@@ -3,12 +3,12 @@
 use mysql_async::prelude::Queryable;
 use mysql_async::{Conn, DriverError, Error, IoError, OptsBuilder, Row, SslOpts, Value};
 
-use crate::database::as_setup_error;
+use crate::database::denial_as_setup_error;
 use crate::database::server::Server;
 use crate::{Key, SourceError, SourceRequest, http_client, sanitize};
 
 /// The error codes for a wrong password, a missing password, an expired password and a locked account.
-const LOGIN_REFUSED: [u16; 4] = [1045, 1698, 1862, 4151];
+const LOGIN_REFUSED_CODES: [u16; 4] = [1045, 1698, 1862, 4151];
 /// The statement that wardroom runs at the start of its own sessions. It overrides server settings that would otherwise
 /// change how statements are interpreted, and how `SHOW GRANTS` quotes names.
 const SESSION_SETTINGS: &str = "SET NAMES utf8mb4, sql_mode = 'NO_AUTO_CREATE_USER', sql_quote_show_create = 1, \
@@ -22,7 +22,7 @@ impl Connection {
     pub(super) async fn log_in_as_source(request: &SourceRequest<'_>) -> Result<Self, SourceError> {
         let user = request.definition.require(Key::User)?;
         let password = request.definition.require(Key::Password)?;
-        let mut connection = Self::log_in(request, user, password).await.map_err(as_setup_error)?;
+        let mut connection = Self::log_in(request, user, password).await.map_err(denial_as_setup_error)?;
         connection.run(SESSION_SETTINGS).await?;
         Ok(connection)
     }
@@ -128,7 +128,7 @@ fn has_code(error: &Error, codes: &[u16]) -> bool {
 fn describe_login_error(server: &Server<'_>, error: &Error) -> SourceError {
     if let Error::Io(IoError::Io(cause)) = error {
         SourceError::unavailable(format!("{}:{} cannot be reached: {cause}", server.host, server.port))
-    } else if has_code(error, &LOGIN_REFUSED) {
+    } else if has_code(error, &LOGIN_REFUSED_CODES) {
         SourceError::denied(describe_error(error).text)
     } else {
         describe_error(error)

@@ -8,8 +8,8 @@
 use std::collections::BTreeSet;
 
 use super::connection::{Connection, literal, quote_account};
-use super::grants::{EVERYWHERE, Grants, Privilege, SourceUser, format_by_object};
-use crate::database::{Account, Owner, one_line};
+use super::grants::{ALL_DATABASES, Grants, Privilege, SourceUser, format_by_object};
+use crate::database::{Account, Owner, replace_control_characters};
 use crate::{SourceError, SourceRequest};
 
 /// The privileges that allow a program to create an object that has a definer.
@@ -18,12 +18,12 @@ const DEFINING_PRIVILEGES: [&str; 4] = ["CREATE ROUTINE", "CREATE VIEW", "EVENT"
 ///
 /// A role keeps its privileges on an object that was dropped. Copying such a privilege to an account fails with one of
 /// these codes, which is harmless.
-const NO_SUCH_OBJECT: [u16; 3] = [1054, 1146, 1305];
+const NO_SUCH_OBJECT_CODES: [u16; 3] = [1054, 1146, 1305];
 /// MariaDB's error codes for revoking a privilege that the account does not have. These are harmless, and occur when an
 /// earlier `REVOKE` has already removed the privilege along with a broader one.
-const NOT_GRANTED: [u16; 3] = [1141, 1147, 1403];
+const NOT_GRANTED_CODES: [u16; 3] = [1141, 1147, 1403];
 /// The error code for switching to a role of which the user is not a member.
-const NOT_A_MEMBER: [u16; 1] = [1959];
+const NOT_A_MEMBER_CODES: [u16; 1] = [1959];
 /// How many objects a message lists by name.
 const OBJECTS_IN_MESSAGE_MAX: usize = 5;
 
@@ -71,12 +71,12 @@ impl<'a> Definers<'a> {
         add_routines_and_events(connection, role, &mut objects).await?;
         add_visible_triggers_and_views(connection, role, &mut objects).await?;
 
-        let mut sees_all_objects = source_user.grants.allow(&Privilege::new("TRIGGER", EVERYWHERE));
+        let mut sees_all_objects = source_user.grants.allow(&Privilege::new("TRIGGER", ALL_DATABASES));
         if !sees_all_objects {
             // A session with the role sees every object that the role can create. It must be a separate session,
             // because `SET ROLE` replaces the role from which the source's user may have its own privileges.
             let mut role_session = Connection::log_in_as_source(request).await?;
-            let has_role = role_session.run_ignoring_errors(&format!("SET ROLE '{role}'"), &NOT_A_MEMBER).await?;
+            let has_role = role_session.run_ignoring_errors(&format!("SET ROLE '{role}'"), &NOT_A_MEMBER_CODES).await?;
             if has_role {
                 add_visible_triggers_and_views(&mut role_session, role, &mut objects).await?;
                 sees_all_objects = true;
@@ -123,8 +123,11 @@ impl<'a> Definers<'a> {
             return Ok(None);
         };
         let name = &account.name;
-        let fix = self.fix_for_ungrantable(&ungrantable);
-        Ok(Some(one_line(&format!("a rotation would break {objects}, whose definer is {name}; {fix}")).into()))
+        let fix = self.advice_for_ungrantable(&ungrantable);
+        Ok(Some(
+            replace_control_characters(&format!("a rotation would break {objects}, whose definer is {name}; {fix}"))
+                .into(),
+        ))
     }
 
     /// Returns warnings about objects that may fail, and about privileges in which the accounts differ from the role.
@@ -171,7 +174,7 @@ impl<'a> Definers<'a> {
         let fix = if ungrantable.is_empty() {
             "the next rotation repairs that".to_owned()
         } else {
-            self.fix_for_ungrantable(ungrantable)
+            self.advice_for_ungrantable(ungrantable)
         };
         Some(format!("{objects} may fail, because the definer {} lacks privileges; {fix}", account.name))
     }
@@ -207,7 +210,7 @@ impl<'a> Definers<'a> {
         let mut warnings = vec![format!(
             "views and events that the accounts of {role} create will fail, and their triggers and routines will \
              block rotations; {}",
-            self.fix_for_ungrantable(ungrantable)
+            self.advice_for_ungrantable(ungrantable)
         )];
         if !self.sees_all_objects {
             warnings.push(format!(
@@ -221,14 +224,18 @@ impl<'a> Definers<'a> {
 
     /// Revokes the privileges that an account has directly but its role does not have. Privileges that wardroom's own
     /// database user is not allowed to revoke are skipped.
-    pub(super) async fn revoke_extra(&self, connection: &mut Connection, account: &str) -> Result<(), SourceError> {
+    pub(super) async fn revoke_extra_privileges(
+        &self,
+        connection: &mut Connection,
+        account: &str,
+    ) -> Result<(), SourceError> {
         let account = quote_account(account);
         let direct_grants = Grants::load(connection, &account).await?;
         for privilege in direct_grants.missing_from(&self.role_grants) {
             if self.source_user.may_grant(&privilege) {
                 let Privilege { object, name } = privilege;
                 connection
-                    .run_ignoring_errors(&format!("REVOKE {name} ON {object} FROM {account}"), &NOT_GRANTED)
+                    .run_ignoring_errors(&format!("REVOKE {name} ON {object} FROM {account}"), &NOT_GRANTED_CODES)
                     .await?;
             }
         }
@@ -237,7 +244,11 @@ impl<'a> Definers<'a> {
 
     /// Copies the role's privileges directly to an account, if triggers, routines, views or events may depend on that.
     /// Privileges that wardroom's own database user is not allowed to grant are skipped.
-    pub(super) async fn grant_missing(&self, connection: &mut Connection, account: &str) -> Result<(), SourceError> {
+    pub(super) async fn grant_missing_privileges(
+        &self,
+        connection: &mut Connection,
+        account: &str,
+    ) -> Result<(), SourceError> {
         if !self.accounts_need_direct_grants() {
             return Ok(());
         }
@@ -247,7 +258,7 @@ impl<'a> Definers<'a> {
             if self.source_user.may_grant(&privilege) {
                 let Privilege { object, name } = privilege;
                 connection
-                    .run_ignoring_errors(&format!("GRANT {name} ON {object} TO {account}"), &NO_SUCH_OBJECT)
+                    .run_ignoring_errors(&format!("GRANT {name} ON {object} TO {account}"), &NO_SUCH_OBJECT_CODES)
                     .await?;
             }
         }
@@ -277,7 +288,7 @@ impl<'a> Definers<'a> {
 
     /// Returns advice for the operator on what to do about privileges that wardroom's own database user is not allowed
     /// to grant. The text includes the SQL statements that an admin can run.
-    fn fix_for_ungrantable(&self, privileges: &[Privilege]) -> String {
+    fn advice_for_ungrantable(&self, privileges: &[Privilege]) -> String {
         let mut statements = self.source_user.grant_sql(privileges);
         for statement in &mut statements {
             statement.push_str(" WITH GRANT OPTION");

@@ -9,9 +9,9 @@ use sha1::{Digest, Sha1};
 use wardroom_keys::hex;
 
 use super::connection::{Connection, quote_account};
-use super::grants::{EVERYWHERE, Privilege, SYSTEM_TABLES, SourceUser};
+use super::grants::{ALL_DATABASES, Privilege, SYSTEM_TABLES, SourceUser};
 use crate::SourceError;
-use crate::database::one_line;
+use crate::database::replace_control_characters;
 
 /// Checks that the event scheduler is on, and that the source's user may create an event that locks an account. The
 /// error lists the statements that an admin has to run.
@@ -20,7 +20,7 @@ pub(super) async fn check_events_can_run(
     source_user: &SourceUser,
 ) -> Result<(), SourceError> {
     let mut missing_privileges =
-        vec![Privilege::new("CREATE USER", EVERYWHERE), Privilege::new("EVENT", SYSTEM_TABLES)];
+        vec![Privilege::new("CREATE USER", ALL_DATABASES), Privilege::new("EVENT", SYSTEM_TABLES)];
     // An event runs without the privileges of its creator's roles, so only direct grants count.
     missing_privileges.retain(|privilege| !source_user.direct_grants.allow(privilege));
     let mut statements = source_user.grant_sql(&missing_privileges);
@@ -34,7 +34,7 @@ pub(super) async fn check_events_can_run(
     if statements.is_empty() {
         return Ok(());
     }
-    let statements = one_line(&statements.join("; "));
+    let statements = replace_control_characters(&statements.join("; "));
     Err(format!(
         "--expire-accounts needs an event that locks the account; {configuration_hint}as an admin, run: {statements}"
     )

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::connection::{Connection, literal};
 use crate::SourceError;
 
-pub(super) const EVERYWHERE: &str = "*.*";
+pub(super) const ALL_DATABASES: &str = "*.*";
 pub(super) const SYSTEM_TABLES: &str = "`mysql`.*";
 const ALL_PRIVILEGES: &str = "ALL PRIVILEGES";
 const GRANT_OPTION: &str = "GRANT OPTION";
@@ -89,7 +89,7 @@ impl Grants {
     /// Whether these grants include a privilege, either exactly or as a part of a broader one.
     pub(super) fn allow(&self, privilege: &Privilege) -> bool {
         let Privilege { object, name } = privilege;
-        let mut covering_objects = vec![object.clone(), EVERYWHERE.to_owned()];
+        let mut covering_objects = vec![object.clone(), ALL_DATABASES.to_owned()];
         if let Some(database) = database_of(object) {
             covering_objects.push(format!("{database}.*"));
         }

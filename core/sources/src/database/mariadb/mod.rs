@@ -11,12 +11,13 @@ use wardroom_keys::hex;
 use zeroize::Zeroizing;
 
 use super::{
-    Account, NewCredentials, Owner, RoleAccounts, accounts_expire, missing_role_error, new_password_error, one_line,
+    Account, NewCredentials, Owner, RoleAccounts, has_expire_accounts_option, missing_role_error, new_password_error,
+    replace_control_characters,
 };
 use crate::{SourceError, SourceRequest};
 use connection::{Connection, literal, quote_account};
 use definers::Definers;
-use grants::{EVERYWHERE, Privilege, SYSTEM_TABLES, SourceUser};
+use grants::{ALL_DATABASES, Privilege, SYSTEM_TABLES, SourceUser};
 pub(super) use sessions::{end_sessions, end_sessions_sql};
 
 /// The JSON field in `mysql.global_priv` that marks an account as created by wardroom. Its value is the account's role.
@@ -24,12 +25,13 @@ pub(super) use sessions::{end_sessions, end_sessions_sql};
 ///
 /// An account without this field still counts as wardroom's if the role is its default role, because earlier releases
 /// did not write the field. That is less reliable, since an account can change its own default role.
-const MARK: &str = "kept_by_wardroom";
+const OWNERSHIP_MARK: &str = "kept_by_wardroom";
 /// The clause that makes an account unusable, by setting a hash that matches no known password.
-const NO_PASSWORD: &str = "IDENTIFIED BY PASSWORD '*0000000000000000000000000000000000000000'";
+const UNUSABLE_PASSWORD_CLAUSE: &str = "IDENTIFIED BY PASSWORD '*0000000000000000000000000000000000000000'";
 /// The advice that is added to the error when the server refuses to change a password. The server's own message
 /// mentions this cause only for `CREATE USER`.
-const VALIDATION_HINT: &str = "if a password validation plugin is installed, set strict_password_validation=OFF";
+const PASSWORD_VALIDATION_HINT: &str =
+    "if a password validation plugin is installed, set strict_password_validation=OFF";
 
 /// Reads the state of a role's two accounts from the server, including whether they exist.
 pub(super) async fn look_up_accounts(
@@ -49,11 +51,11 @@ pub(super) async fn look_up_accounts(
 }
 
 /// Reads the state of an account from the server's catalog, and determines who has created it. The account is
-/// wardroom's if its [`MARK`] field or its default role is `role`. Mere membership in the role leaves the owner
-/// unknown.
+/// wardroom's if its [`OWNERSHIP_MARK`] field or its default role is `role`. Mere membership in the role leaves the
+/// owner unknown.
 async fn query_account(connection: &mut Connection, role: &str, name: &str) -> Result<Account, SourceError> {
     let query = format!(
-        "SELECT JSON_VALUE(Priv, '$.{MARK}'), JSON_VALUE(Priv, '$.default_role'), \
+        "SELECT JSON_VALUE(Priv, '$.{OWNERSHIP_MARK}'), JSON_VALUE(Priv, '$.default_role'), \
          JSON_EXTRACT(Priv, '$.account_locked'), \
          EXISTS (SELECT 1 FROM mysql.roles_mapping WHERE User = '{name}' AND Host = '%' AND Role = '{role}') \
          FROM mysql.global_priv WHERE User = '{name}' AND Host = '%'"
@@ -66,9 +68,9 @@ async fn query_account(connection: &mut Connection, role: &str, name: &str) -> R
     let owner = if mark == role || default_role == role {
         Owner::Wardroom
     } else if is_member {
-        Owner::Unknown
+        Owner::PossiblyWardroom
     } else {
-        Owner::Other
+        Owner::SomebodyElse
     };
     Ok(Account { name: name.to_owned(), owner, is_enabled: is_locked != "true", is_member })
 }
@@ -81,7 +83,7 @@ pub(super) async fn check(
 ) -> Result<Vec<String>, SourceError> {
     let mut connection = Connection::log_in_as_source(request).await?;
     let source_user = SourceUser::load(&mut connection).await?;
-    if accounts_expire(request) {
+    if has_expire_accounts_option(request) {
         expiry::check_events_can_run(&mut connection, &source_user).await?;
     }
     let mut warnings = Vec::new();
@@ -92,8 +94,9 @@ pub(super) async fn check(
     if let Some(RoleAccounts { role, accounts }) = role_accounts {
         check_role_exists(&mut connection, role).await?;
         let both_are_members = accounts.iter().all(|account| account.is_member);
-        let scope = if both_are_members { Scope::ChangeAccounts } else { Scope::CreateAccounts };
-        check_privileges(&mut connection, &source_user, role, scope).await?;
+        let required_rights =
+            if both_are_members { RequiredRights::ChangeAccounts } else { RequiredRights::CreateAccounts };
+        check_privileges(&mut connection, &source_user, role, required_rights).await?;
 
         let definers = Definers::load(request, &mut connection, &source_user, role).await?;
         // Programs may be using any enabled account, so check that they could be switched away from it.
@@ -120,7 +123,7 @@ async fn check_role_exists(connection: &mut Connection, role: &str) -> Result<()
 /// How much wardroom's own database user must be allowed to do with the accounts of a role. This determines which
 /// privileges `check_privileges` requires.
 #[derive(Clone, Copy, PartialEq)]
-enum Scope {
+enum RequiredRights {
     /// The user only changes accounts that exist and have the role already.
     ChangeAccounts,
     /// The user also creates accounts, marks them, and grants the role to them.
@@ -132,24 +135,24 @@ async fn check_privileges(
     connection: &mut Connection,
     source_user: &SourceUser,
     role: &str,
-    scope: Scope,
+    required_rights: RequiredRights,
 ) -> Result<(), SourceError> {
     let mut missing_privileges =
-        vec![Privilege::new("CREATE USER", EVERYWHERE), Privilege::new("SELECT", SYSTEM_TABLES)];
-    if scope == Scope::CreateAccounts {
+        vec![Privilege::new("CREATE USER", ALL_DATABASES), Privilege::new("SELECT", SYSTEM_TABLES)];
+    if required_rights == RequiredRights::CreateAccounts {
         missing_privileges.push(Privilege::new("UPDATE", SYSTEM_TABLES));
     }
     missing_privileges.retain(|privilege| !source_user.grants.allow(privilege));
 
     let mut statements = source_user.grant_sql(&missing_privileges);
-    if scope == Scope::CreateAccounts && !may_grant_role(connection, role).await? {
+    if required_rights == RequiredRights::CreateAccounts && !may_grant_role(connection, role).await? {
         statements.push(format!("GRANT {} TO {} WITH ADMIN OPTION", literal(role), source_user.quoted_name));
     }
 
     if statements.is_empty() {
         return Ok(());
     }
-    let statements = one_line(&statements.join("; "));
+    let statements = replace_control_characters(&statements.join("; "));
     Err(format!("wardroom may not manage the accounts of {role}; as an admin, run: {statements}").into())
 }
 
@@ -165,14 +168,14 @@ async fn may_grant_role(connection: &mut Connection, role: &str) -> Result<bool,
 /// the role's accounts, the message says how to grant them. Otherwise the error is returned unchanged.
 async fn add_privilege_hint(connection: &mut Connection, role: &str, error: SourceError) -> SourceError {
     let Ok(source_user) = SourceUser::load(connection).await else { return error };
-    match check_privileges(connection, &source_user, role, Scope::CreateAccounts).await {
+    match check_privileges(connection, &source_user, role, RequiredRights::CreateAccounts).await {
         Ok(()) => error,
         Err(privilege_error) => error.map_text(|cause| format!("{cause}; {privilege_error}")),
     }
 }
 
 /// Whether this account has created triggers or routines that would break if programs used the other account.
-pub(super) async fn objects_depend_on(
+pub(super) async fn has_dependent_triggers_or_routines(
     request: &SourceRequest<'_>,
     role: &str,
     account: &Account,
@@ -214,15 +217,15 @@ pub(super) async fn set_credentials(
         }
         // Programs may still be using the role's other account, so only add privileges to it here. Any extra privileges
         // that it has are revoked when it gets its next password.
-        definers.grant_missing(&mut connection, &other_account.name).await?;
-        mark_account(&mut connection, role, &other_account.name).await;
+        definers.grant_missing_privileges(&mut connection, &other_account.name).await?;
+        mark_as_created_by_wardroom(&mut connection, role, &other_account.name).await;
     }
 
     if let Err(error) = ensure_account_has_role(&mut connection, role, account).await {
         return Err(add_privilege_hint(&mut connection, role, error).await);
     }
-    definers.revoke_extra(&mut connection, name).await?;
-    definers.grant_missing(&mut connection, name).await?;
+    definers.revoke_extra_privileges(&mut connection, name).await?;
+    definers.grant_missing_privileges(&mut connection, name).await?;
 
     let expires_at_ms = if let Some(lifetime) = lifetime {
         Some(expiry::schedule_lock(&mut connection, name, lifetime).await?)
@@ -246,7 +249,7 @@ async fn unlock_with_password(
     let hash = password_hash(password);
     let statement = format!("ALTER USER {} IDENTIFIED BY PASSWORD '{hash}' ACCOUNT UNLOCK", quote_account(account));
     let Err(error) = connection.run(&statement).await else { return Ok(()) };
-    let error = error.map_text(|cause| format!("{cause}; {VALIDATION_HINT}"));
+    let error = error.map_text(|cause| format!("{cause}; {PASSWORD_VALIDATION_HINT}"));
     Err(add_privilege_hint(connection, role, error).await)
 }
 
@@ -259,11 +262,11 @@ async fn ensure_account_has_role(
 ) -> Result<(), SourceError> {
     let name = &account.name;
     let quoted_name = quote_account(name);
-    let is_new = account.owner == Owner::Nobody;
+    let is_new = account.owner == Owner::NoSuchAccount;
     if is_new {
-        connection.run(&format!("CREATE USER {quoted_name} {NO_PASSWORD} ACCOUNT LOCK")).await?;
+        connection.run(&format!("CREATE USER {quoted_name} {UNUSABLE_PASSWORD_CLAUSE} ACCOUNT LOCK")).await?;
     }
-    mark_account(connection, role, name).await;
+    mark_as_created_by_wardroom(connection, role, name).await;
 
     let Err(error) = grant_default_role(connection, role, account).await else { return Ok(()) };
     if is_new {
@@ -292,10 +295,10 @@ async fn grant_default_role(connection: &mut Connection, role: &str, account: &A
 ///
 /// An error is ignored, because some hosted servers refuse changes to their system tables. On those servers, wardroom
 /// recognizes its accounts only by their default role.
-async fn mark_account(connection: &mut Connection, role: &str, account: &str) {
+async fn mark_as_created_by_wardroom(connection: &mut Connection, role: &str, account: &str) {
     let statement = format!(
-        "UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '$.{MARK}', '{role}') \
-         WHERE User = '{account}' AND Host = '%' AND JSON_VALUE(Priv, '$.{MARK}') IS NULL"
+        "UPDATE mysql.global_priv SET Priv = JSON_SET(Priv, '$.{OWNERSHIP_MARK}', '{role}') \
+         WHERE User = '{account}' AND Host = '%' AND JSON_VALUE(Priv, '$.{OWNERSHIP_MARK}') IS NULL"
     );
     let _ = connection.run(&statement).await;
 }
@@ -308,7 +311,7 @@ fn password_hash(password: &str) -> String {
 }
 
 pub(super) fn disable_sql(account: &str) -> String {
-    format!("ALTER USER {} {NO_PASSWORD} ACCOUNT LOCK", quote_account(account))
+    format!("ALTER USER {} {UNUSABLE_PASSWORD_CLAUSE} ACCOUNT LOCK", quote_account(account))
 }
 
 /// Locks an account, removes its password, and cancels its scheduled expiry.
@@ -316,7 +319,7 @@ pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &s
     let mut connection = Connection::log_in_as_source(request).await?;
     // Mark the account as wardroom's first. So far it may be recognizable only by its default role, and a session that
     // outlives the lock could change that role.
-    mark_account(&mut connection, role, account).await;
+    mark_as_created_by_wardroom(&mut connection, role, account).await;
 
     // The account is locked in a separate statement, because a validation plugin may refuse the change of the password.
     if let Err(error) = connection.run(&format!("ALTER USER {} ACCOUNT LOCK", quote_account(account))).await {
@@ -333,9 +336,11 @@ pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &s
 
 /// Replaces the password of a locked account with one that nobody knows.
 async fn remove_password(connection: &mut Connection, account: &str) -> Result<(), SourceError> {
-    let statement = format!("ALTER USER {} {NO_PASSWORD}", quote_account(account));
+    let statement = format!("ALTER USER {} {UNUSABLE_PASSWORD_CLAUSE}", quote_account(account));
     connection.run(&statement).await.map_err(|error| {
-        error.map_text(|cause| format!("{account} is locked, but keeps its password: {cause}; {VALIDATION_HINT}"))
+        error.map_text(|cause| {
+            format!("{account} is locked, but keeps its password: {cause}; {PASSWORD_VALIDATION_HINT}")
+        })
     })
 }
 

@@ -11,10 +11,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 use super::connection::{Connection, quote_account};
-use super::grants::{EVERYWHERE, Privilege, SourceUser};
+use super::grants::{ALL_DATABASES, Privilege, SourceUser};
 use crate::database::{
-    Account, Owner, SESSIONS_END_TIMEOUT, SESSIONS_POLL_INTERVAL, enabled_again_error, one_line, still_connected_error,
-    unknown_owner_error,
+    Account, Owner, SESSIONS_END_TIMEOUT, SESSIONS_POLL_INTERVAL, enabled_again_error, replace_control_characters,
+    still_connected_error, unknown_owner_error,
 };
 use crate::{SourceError, SourceRequest};
 
@@ -43,11 +43,13 @@ pub(in crate::database) fn end_sessions_sql(account: &str) -> String {
 /// warning includes the `GRANT` statement that fixes this.
 pub(super) fn missing_privilege_warning(source_user: &SourceUser) -> Option<String> {
     let mut missing_privileges =
-        vec![Privilege::new("PROCESS", EVERYWHERE), Privilege::new("CONNECTION ADMIN", EVERYWHERE)];
+        vec![Privilege::new("PROCESS", ALL_DATABASES), Privilege::new("CONNECTION ADMIN", ALL_DATABASES)];
     missing_privileges.retain(|privilege| !source_user.grants.allow(privilege));
     // Both privileges apply to the same object, so there is at most one statement.
     let fix = source_user.grant_sql(&missing_privileges).pop()?;
-    Some(one_line(&format!("wardroom may not end the sessions of a disabled account; as an admin, run: {fix}")))
+    Some(replace_control_characters(&format!(
+        "wardroom may not end the sessions of a disabled account; as an admin, run: {fix}"
+    )))
 }
 
 fn may_not_end_sessions_error(source_user: &SourceUser) -> SourceError {
@@ -71,7 +73,7 @@ pub(in crate::database) async fn end_sessions(
     let mut connection = Connection::log_in_as_source(request).await?;
     let source_user = SourceUser::load(&mut connection).await?;
 
-    let can_see_sessions = source_user.grants.allow(&Privilege::new("PROCESS", EVERYWHERE));
+    let can_see_sessions = source_user.grants.allow(&Privilege::new("PROCESS", ALL_DATABASES));
     let session_count = if can_see_sessions {
         kill_sessions_and_wait(&mut connection, &source_user, role, name).await?
     } else if is_only_session(&mut connection).await? {
@@ -154,7 +156,7 @@ async fn check_sessions_may_be_ended(connection: &mut Connection, role: &str, na
     }
 
     let manual_sql = format!("{};", end_sessions_sql(name));
-    if matches!(account.owner, Owner::Other | Owner::Unknown) {
+    if matches!(account.owner, Owner::SomebodyElse | Owner::PossiblyWardroom) {
         return Err(unknown_owner_error(name, &manual_sql));
     }
 
@@ -164,7 +166,7 @@ async fn check_sessions_may_be_ended(connection: &mut Connection, role: &str, na
             "the sessions of {name} cannot be told from those of {name}@{other_host}, which is not wardroom's; to end \
              both, run: {manual_sql}"
         );
-        return Err(one_line(&message).into());
+        return Err(replace_control_characters(&message).into());
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use tokio_postgres::config::SslMode;
 use tokio_postgres::error::SqlState;
 use tokio_postgres::{Client, Config, NoTls, SimpleQueryMessage, SimpleQueryRow};
 
-use crate::database::as_setup_error;
+use crate::database::denial_as_setup_error;
 use crate::database::server::Server;
 use crate::http_client::{self, connection_lost_error};
 use crate::{Key, SourceError, SourceRequest, sanitize};
@@ -35,7 +35,7 @@ impl Connection {
     pub(super) async fn log_in_as_source(request: &SourceRequest<'_>) -> Result<Self, SourceError> {
         let user = request.definition.require(Key::User)?;
         let password = request.definition.require(Key::Password)?;
-        let connection = Self::log_in(request, user, Some(password)).await.map_err(as_setup_error)?;
+        let connection = Self::log_in(request, user, Some(password)).await.map_err(denial_as_setup_error)?;
         connection.run(SESSION_SETTINGS).await?;
         Ok(connection)
     }

@@ -14,14 +14,16 @@ use std::time::Duration;
 
 use tokio_postgres::error::SqlState;
 
-use super::{Account, NewCredentials, Owner, RoleAccounts, accounts_expire, missing_role_error, new_password_error};
+use super::{
+    Account, NewCredentials, Owner, RoleAccounts, has_expire_accounts_option, missing_role_error, new_password_error,
+};
 use crate::{Key, SourceError, SourceRequest, sanitize};
 use connection::{Connection, describe_error, identifier, literal};
 pub(super) use sessions::{end_sessions, end_sessions_sql};
-use settings::Differences;
+use settings::SettingDifferences;
 
 /// The text with which wardroom marks the accounts that it creates, using `COMMENT ON ROLE`.
-const MARK: &str = "kept by wardroom";
+const OWNERSHIP_MARK: &str = "kept by wardroom";
 
 /// Reads the state of a role's two accounts from the server, including whether they exist.
 pub(super) async fn look_up_accounts(
@@ -55,12 +57,12 @@ async fn query_account(connection: &Connection, role: &str, name: &str) -> Resul
 
     // PostgreSQL writes true as `t`.
     let is_member = is_member == "t";
-    let owner = if comment == MARK {
+    let owner = if comment == OWNERSHIP_MARK {
         Owner::Wardroom
     } else if is_member && may_have_lost_mark == "t" {
-        Owner::Unknown
+        Owner::PossiblyWardroom
     } else {
-        Owner::Other
+        Owner::SomebodyElse
     };
     Ok(Account { name: name.to_owned(), owner, is_enabled: can_log_in == "t", is_member })
 }
@@ -73,7 +75,7 @@ pub(super) async fn check(
 ) -> Result<Vec<String>, SourceError> {
     let connection = Connection::log_in_as_source(request).await?;
     let source_user = request.definition.require(Key::User)?;
-    if accounts_expire(request) {
+    if has_expire_accounts_option(request) {
         // Accounts expire only if the server asks for their password. They may not exist yet, so test that with
         // wardroom's own user, to which the same rule in `pg_hba.conf` usually applies.
         check_needs_password(request, source_user).await?;
@@ -89,8 +91,8 @@ pub(super) async fn check(
     check_privileges(request, &connection, role).await?;
 
     // Compare the settings only for accounts that a rotation may create or change.
-    for account in accounts.iter().filter(|account| matches!(account.owner, Owner::Nobody | Owner::Wardroom)) {
-        let differences = Differences::load(&connection, source_user, role, &account.name).await?;
+    for account in accounts.iter().filter(|account| matches!(account.owner, Owner::NoSuchAccount | Owner::Wardroom)) {
+        let differences = SettingDifferences::load(&connection, source_user, role, &account.name).await?;
         differences.check_can_copy_essential_settings()?;
         for warning in differences.warnings(account.is_enabled) {
             if !warnings.contains(&warning) {
@@ -234,13 +236,13 @@ pub(super) async fn set_credentials(
     let name = &account.name;
     let connection = Connection::log_in_as_source(request).await?;
     let connection_limit = query_connection_limit(&connection, role).await?;
-    let differences = Differences::load(&connection, request.definition.require(Key::User)?, role, name).await?;
+    let differences = SettingDifferences::load(&connection, request.definition.require(Key::User)?, role, name).await?;
     differences.check_can_copy_essential_settings()?;
     let expiry = query_expiry(&connection, lifetime).await?;
 
     let mut statements = Vec::new();
-    if account.owner == Owner::Nobody {
-        statements.push(format!("CREATE ROLE \"{name}\"; COMMENT ON ROLE \"{name}\" IS '{MARK}'"));
+    if account.owner == Owner::NoSuchAccount {
+        statements.push(format!("CREATE ROLE \"{name}\"; COMMENT ON ROLE \"{name}\" IS '{OWNERSHIP_MARK}'"));
     }
     if !account.is_member {
         statements.push(format!("GRANT \"{role}\" TO \"{name}\""));

@@ -92,7 +92,7 @@ async fn terminate_sessions_and_wait(
             now_starting_pids.contains(pid) && !is_established
         });
         // The sessions of a dropped account show no name. If this account does not exist, they may be its sessions.
-        if account.owner == Owner::Nobody && sessions.iter().any(|session| session.account.is_empty()) {
+        if account.owner == Owner::NoSuchAccount && sessions.iter().any(|session| session.account.is_empty()) {
             return Err(dropped_account_error(name));
         }
 

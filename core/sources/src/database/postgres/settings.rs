@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::connection::{Connection, identifier, literal};
-use crate::database::one_line;
+use crate::database::replace_control_characters;
 use crate::{SourceError, sanitize};
 
 /// The settings whose value is a list of individually quoted items. To copy such a value, each item has to be written
@@ -41,7 +41,7 @@ struct Setting {
 }
 
 /// One setting in which an account differs from its role.
-struct Difference {
+struct SettingDifference {
     setting: Setting,
     /// The role's value as SQL, or `None` if only the account has the setting.
     role_value: Option<String>,
@@ -51,7 +51,7 @@ struct Difference {
 
 /// What a rotation does about a setting in which an account differs from its role.
 #[derive(Clone, Copy, PartialEq)]
-enum Outcome {
+enum SettingOutcome {
     /// The role's value is copied to the account.
     Copied,
     /// The role's value is not copied to the account, because wardroom's own database user is not allowed to set it.
@@ -63,28 +63,28 @@ enum Outcome {
     NotRemoved,
 }
 
-impl Difference {
-    fn outcome(&self) -> Outcome {
+impl SettingDifference {
+    fn outcome(&self) -> SettingOutcome {
         match self.role_value {
-            Some(_) if self.may_change => Outcome::Copied,
-            Some(_) => Outcome::NotCopied,
-            None if self.may_change => Outcome::Removed,
-            None => Outcome::NotRemoved,
+            Some(_) if self.may_change => SettingOutcome::Copied,
+            Some(_) => SettingOutcome::NotCopied,
+            None if self.may_change => SettingOutcome::Removed,
+            None => SettingOutcome::NotRemoved,
         }
     }
 }
 
 /// All settings in which an account differs from its role.
-pub(super) struct Differences<'a> {
+pub(super) struct SettingDifferences<'a> {
     source_user: &'a str,
     role: &'a str,
     account: &'a str,
-    entries: Vec<Difference>,
+    entries: Vec<SettingDifference>,
     /// Whether the server supports `GRANT SET ON PARAMETER`, which PostgreSQL 15 has introduced.
     supports_parameter_grants: bool,
 }
 
-impl<'a> Differences<'a> {
+impl<'a> SettingDifferences<'a> {
     /// Reads the settings of a role and of an account from the server, and compares them.
     pub(super) async fn load(
         connection: &Connection,
@@ -106,7 +106,11 @@ impl<'a> Differences<'a> {
             let role_value = role_settings.get(setting);
             if role_value != account_settings.get(setting) {
                 let may_change = may_change_setting(connection, &setting.name, supports_parameter_grants).await?;
-                entries.push(Difference { setting: setting.clone(), role_value: role_value.cloned(), may_change });
+                entries.push(SettingDifference {
+                    setting: setting.clone(),
+                    role_value: role_value.cloned(),
+                    may_change,
+                });
             }
         }
         Ok(Self { source_user, role, account, entries, supports_parameter_grants })
@@ -115,12 +119,12 @@ impl<'a> Differences<'a> {
     /// Fails if one of the role's settings cannot be copied to the account, and could affect a program's privileges or
     /// results. Settings that match `HARMLESS_PREFIXES` do not count.
     pub(super) fn check_can_copy_essential_settings(&self) -> Result<(), SourceError> {
-        let mut essential_names = self.setting_names(Outcome::NotCopied);
+        let mut essential_names = self.setting_names(SettingOutcome::NotCopied);
         essential_names.retain(|name| !is_harmless(name));
         if essential_names.is_empty() {
             return Ok(());
         }
-        Err(one_line(&self.cannot_copy_message(&essential_names)).into())
+        Err(replace_control_characters(&self.cannot_copy_message(&essential_names)).into())
     }
 
     /// Describes the differences for the operator. Settings that the next rotation will copy are reported only if
@@ -129,28 +133,28 @@ impl<'a> Differences<'a> {
         let Self { role, account, .. } = self;
         let mut warnings = Vec::new();
 
-        let not_copied = self.setting_names(Outcome::NotCopied);
+        let not_copied = self.setting_names(SettingOutcome::NotCopied);
         if !not_copied.is_empty() {
             warnings.push(self.cannot_copy_message(&not_copied));
         }
 
-        let names = self.setting_names(Outcome::Copied).join(", ");
+        let names = self.setting_names(SettingOutcome::Copied).join(", ");
         if is_account_in_use && !names.is_empty() {
             warnings
                 .push(format!("{account} differs from {role} in {names}; programs get that with the next rotation"));
         }
 
-        let names = self.setting_names(Outcome::Removed).join(", ");
+        let names = self.setting_names(SettingOutcome::Removed).join(", ");
         if !names.is_empty() {
             warnings.push(format!(
                 "{account} sets {names}, but {role} does not; a rotation removes that, unless you set it on {role}"
             ));
         }
 
-        let not_removed = self.setting_names(Outcome::NotRemoved);
+        let not_removed = self.setting_names(SettingOutcome::NotRemoved);
         if !not_removed.is_empty() {
             let names = not_removed.join(", ");
-            let fix = self.fix_for(&not_removed);
+            let fix = self.advice_to_allow_changing(&not_removed);
             warnings.push(format!("{account} sets {names}, but {role} does not; to let a rotation remove that, {fix}"));
         }
         warnings
@@ -160,7 +164,7 @@ impl<'a> Differences<'a> {
     /// database user is not allowed to change are skipped.
     pub(super) fn statements(&self) -> Vec<String> {
         let mut statements = Vec::new();
-        for Difference { setting, role_value, .. } in self.entries.iter().filter(|entry| entry.may_change) {
+        for SettingDifference { setting, role_value, .. } in self.entries.iter().filter(|entry| entry.may_change) {
             let mut target = identifier(self.account);
             if let Some(database) = &setting.database {
                 target = format!("{target} IN DATABASE {}", identifier(database));
@@ -174,7 +178,7 @@ impl<'a> Differences<'a> {
     }
 
     /// Returns the names of the settings with this outcome, sorted and without duplicates.
-    fn setting_names(&self, outcome: Outcome) -> Vec<&str> {
+    fn setting_names(&self, outcome: SettingOutcome) -> Vec<&str> {
         let entries = self.entries.iter().filter(|entry| entry.outcome() == outcome);
         let names: BTreeSet<&str> = entries.map(|entry| entry.setting.name.as_str()).collect();
         names.into_iter().collect()
@@ -183,11 +187,15 @@ impl<'a> Differences<'a> {
     fn cannot_copy_message(&self, setting_names: &[&str]) -> String {
         let user = sanitize(self.source_user);
         let names = setting_names.join(", ");
-        format!("{user} may not copy {names} from {} to its accounts; {}", self.role, self.fix_for(setting_names))
+        format!(
+            "{user} may not copy {names} from {} to its accounts; {}",
+            self.role,
+            self.advice_to_allow_changing(setting_names)
+        )
     }
 
     /// The advice on how to allow the source's user to change these settings.
-    fn fix_for(&self, setting_names: &[&str]) -> String {
+    fn advice_to_allow_changing(&self, setting_names: &[&str]) -> String {
         let user = identifier(&sanitize(self.source_user));
         if !self.supports_parameter_grants {
             return format!("upgrade to PostgreSQL 15, or as a superuser, run: ALTER ROLE {user} SUPERUSER");
