@@ -57,8 +57,8 @@ impl Budget {
     /// Returns how much of a default budget has been used, in percent of its steps or of its bytes, whichever is
     /// higher.
     ///
-    /// Returns `None` if the templates were cheap, that is, if they would have fit into a small budget. Also returns
-    /// `None` if this is itself a small budget.
+    /// Returns `None` if the templates would also have fit into [`Budget::small`], the reduced budget that a worker
+    /// hands out after expensive templates. Also returns `None` if this budget is such a reduced one.
     pub fn percent_used_beyond_small(&self) -> Option<u32> {
         let balance = self.0.lock();
         let used_steps = STEPS_MAX.saturating_sub(balance.steps);

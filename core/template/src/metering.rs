@@ -20,19 +20,19 @@ const CHARGE_STEPS: &str = "#steps";
 #[derive(Clone, Copy, PartialEq)]
 enum ValueCharge {
     /// Charges for any value.
-    Bytes,
+    AnyValue,
     /// Charges for any value, and fails if it is a binary string.
-    Text,
-    /// Works like `Text` for a string. Any other value costs nothing.
-    IfText,
+    AnyExceptBinary,
+    /// Works like `AnyExceptBinary` for a string. Any other value costs nothing.
+    OnlyIfText,
 }
 
 impl ValueCharge {
     fn function_name(self) -> &'static str {
         match self {
-            Self::Bytes => "#bytes",
-            Self::Text => "#text",
-            Self::IfText => "#if text",
+            Self::AnyValue => "#bytes",
+            Self::AnyExceptBinary => "#text",
+            Self::OnlyIfText => "#if text",
         }
     }
 }
@@ -46,11 +46,11 @@ const NAME_BYTES_PER_STEP: usize = 64;
 const BINARY_SAFE_FUNCTIONS: [&str; 10] =
     ["base64Encode", "eq", "ne", "print", "println", "printf", "shell", "trimSpace", "replaceAll", "indent"];
 
-/// Registers the template functions whose calls [`add_charges`] inserts.
+/// Registers the template functions that subtract steps or bytes from `budget`. [`add_charges`] inserts their calls.
 pub(super) fn register_charge_functions(mut template: Template, budget: &Budget) -> Template {
     let step_budget = budget.clone();
     template = template.func(CHARGE_STEPS, move |args| charge_steps(&step_budget, args));
-    for charge in [ValueCharge::Bytes, ValueCharge::Text, ValueCharge::IfText] {
+    for charge in [ValueCharge::AnyValue, ValueCharge::AnyExceptBinary, ValueCharge::OnlyIfText] {
         let byte_budget = budget.clone();
         template = template.func(charge.function_name(), move |args| charge_value(&byte_budget, charge, args));
     }
@@ -69,15 +69,15 @@ fn charge_steps(budget: &Budget, args: &[Value]) -> Result<Value, TemplateError>
 }
 
 /// Implements the template function for `charge`: subtracts the size of its argument from the budget, and returns the
-/// argument. Fails if the argument is a binary string, unless `charge` is `Bytes`.
+/// argument. Fails if the argument is a binary string, unless `charge` is `AnyValue`.
 fn charge_value(budget: &Budget, charge: ValueCharge, args: &[Value]) -> Result<Value, TemplateError> {
     let value = args.first().cloned().unwrap_or(Value::Nil);
-    let is_free = charge == ValueCharge::IfText && value.as_str().is_none();
+    let is_free = charge == ValueCharge::OnlyIfText && value.as_str().is_none();
     if !is_free {
         budget.charge_bytes(value_size(&value))?;
     }
 
-    let accepts_binary = charge == ValueCharge::Bytes;
+    let accepts_binary = charge == ValueCharge::AnyValue;
     if !accepts_binary && value.as_str().is_some_and(is_binary) {
         return Err(not_text_error());
     }
@@ -104,7 +104,8 @@ pub(super) fn add_charges(list: &mut ListNode, budget: &Budget) -> Result<(), Te
     Ok(())
 }
 
-/// Inserts the counting calls into one node, and returns how many steps it costs to evaluate the node's pipeline.
+/// Inserts calls into one node that subtract its work from the budget when the template runs. Returns how many steps it
+/// costs to evaluate the node's pipeline.
 ///
 /// Nested lists, such as the body of a `range`, are not included in that number. Each list counts its own steps every
 /// time it is executed.
@@ -123,7 +124,7 @@ fn meter_node(node: &mut Node, budget: &Budget) -> Result<usize, TemplateError> 
                 Some(pipe) => meter_pipe(pipe),
                 None => 0,
             };
-            Ok(name_steps(&template_call.name) + argument_steps)
+            Ok(name_lookup_steps(&template_call.name) + argument_steps)
         }
         Node::List(list) => {
             add_charges(list, budget)?;
@@ -145,7 +146,7 @@ fn charge_steps_action(steps: usize, pos: Pos) -> Node {
 /// Inserts calls into a pipeline that subtract the size of its functions' arguments and results from the budget.
 /// Returns how many steps it costs to evaluate the pipeline.
 fn meter_pipe(pipe: &mut PipeNode) -> usize {
-    let mut steps = total_name_steps(&pipe.decl);
+    let mut steps = total_name_lookup_steps(&pipe.decl);
     for mut command in std::mem::take(&mut pipe.commands) {
         steps += command.args.iter_mut().map(meter_expression).sum::<usize>();
         let Some(function) = metered_function(&command) else {
@@ -166,7 +167,7 @@ fn meter_pipe(pipe: &mut PipeNode) -> usize {
         pipe.commands.push(command);
         // The result of `index` is free, because it is only a part of a value that exists already.
         if function != "index" {
-            pipe.commands.push(function_call(ValueCharge::Bytes.function_name(), pos, []));
+            pipe.commands.push(function_call(ValueCharge::AnyValue.function_name(), pos, []));
         }
     }
     steps
@@ -183,26 +184,26 @@ fn charge_arguments(command: &mut CommandNode, function: &str) {
     }
 }
 
-/// Inserts the counting calls into the pipelines inside an expression, and returns how many steps it costs to evaluate
-/// the expression.
+/// Makes the pipelines inside an expression subtract their work from the template's budget when they run. Returns how
+/// many steps of that budget it costs to evaluate the expression.
 fn meter_expression(expression: &mut Expr) -> usize {
     match expression {
         Expr::Pipe(_, pipe) => 1 + meter_pipe(pipe),
-        Expr::Chain(_, inner, fields) => meter_expression(inner) + total_name_steps(fields),
-        Expr::Field(_, fields) => total_name_steps(fields),
-        Expr::Variable(_, name, fields) => name_steps(name) + total_name_steps(fields),
-        Expr::Identifier(_, name) => name_steps(name),
+        Expr::Chain(_, inner, fields) => meter_expression(inner) + total_name_lookup_steps(fields),
+        Expr::Field(_, fields) => total_name_lookup_steps(fields),
+        Expr::Variable(_, name, fields) => name_lookup_steps(name) + total_name_lookup_steps(fields),
+        Expr::Identifier(_, name) => name_lookup_steps(name),
         Expr::Dot(_) | Expr::String(..) | Expr::Number(..) | Expr::Bool(..) | Expr::Nil(_) => 1,
     }
 }
 
 /// The steps that it costs to look up the name of a variable, a field, a function or a template.
-fn name_steps(name: &SmolStr) -> usize {
+fn name_lookup_steps(name: &SmolStr) -> usize {
     1 + name.len() / NAME_BYTES_PER_STEP
 }
 
-fn total_name_steps(names: &[SmolStr]) -> usize {
-    names.iter().map(name_steps).sum()
+fn total_name_lookup_steps(names: &[SmolStr]) -> usize {
+    names.iter().map(name_lookup_steps).sum()
 }
 
 /// Returns the name of the function that a command calls. Returns `None` if it calls no function, or one whose
@@ -219,15 +220,16 @@ fn metered_function(command: &CommandNode) -> Option<SmolStr> {
     if is_free { None } else { Some(name.clone()) }
 }
 
-/// Chooses how to charge for the argument at `position`, counted from 0, in a call of `function`.
+/// Chooses how the size of an argument of `function` counts against the template's budget, and whether the argument may
+/// be binary. `position` is counted from 0.
 fn argument_charge(function: &str, position: usize) -> ValueCharge {
     if position == 0 && matches!(function, "len" | "index") {
         // `len` and `index` do not read a whole list or map, so their first argument is charged only if it is a string.
-        ValueCharge::IfText
+        ValueCharge::OnlyIfText
     } else if BINARY_SAFE_FUNCTIONS.contains(&function) {
-        ValueCharge::Bytes
+        ValueCharge::AnyValue
     } else {
-        ValueCharge::Text
+        ValueCharge::AnyExceptBinary
     }
 }
 
