@@ -109,7 +109,7 @@ impl Agent {
         let read_outbox = Arc::clone(&outbox);
         let report_reading = move |file, reading| read_outbox.change(|ledger| ledger.record_reading(&file, reading));
         let shared = Shared {
-            templates: Arc::default(),
+            template_limiter: Arc::default(),
             files: dependencies.files,
             executors: dependencies.executors,
             values: Arc::default(),

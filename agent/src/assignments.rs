@@ -116,7 +116,7 @@ pub(crate) struct Update {
     pub(crate) values: BTreeMap<VersionId, Option<Value>>,
     pub(crate) tasks: BTreeMap<TaskId, Option<AssignedTask>>,
     /// Tasks whose logs nobody can request any more, so the worker need not keep their output.
-    pub(crate) forgotten: Vec<TaskId>,
+    pub(crate) forgotten_logs: Vec<TaskId>,
     /// Tasks that this worker has started, possibly in an earlier run.
     pub(crate) started: BTreeSet<TaskId>,
 }

@@ -99,7 +99,7 @@ impl Host {
             // limit (a lease), so erase their files first. Errors can be ignored, because the caller erases again and
             // reports them.
             let _ = files.wipe_except(&Leftovers::find(&files).ids_with_records());
-            containers.sweep().await;
+            containers.remove_leftovers().await;
         });
         wipe_other_roots(&self.node_id, files.root())?;
         Ok(Prepared { files, containers, service_paths })

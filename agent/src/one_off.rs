@@ -25,7 +25,9 @@ pub use wardroom_engine::ports::PortBinding;
 use wardroom_engine::ports::set_port_bindings;
 use wardroom_engine::{Engine as Docker, EngineError, LocalEngineError, ProgramOutput, json, percent_encode};
 
-use crate::executor::{ContainerError, Job, LocalEngine, Remover, images, kill, remove_container, standalone_request};
+use crate::executor::{
+    CleanupHelper, ContainerError, Job, LocalEngine, images, kill, remove_container, standalone_request,
+};
 
 /// Limits on how much of our stdin is buffered for the container: the number of chunks, and the size of each.
 const PIECES_MAX: usize = 16;
@@ -59,7 +61,7 @@ pub enum OneOffError {
     #[error(transparent)]
     Engine(#[from] LocalEngineError),
     #[error("cannot start the process that removes the container if this command is killed: {0}")]
-    Remover(#[source] io::Error),
+    CleanupHelper(#[source] io::Error),
     /// The container was removed, because its output could not be written.
     #[error("cannot write the output: {0}")]
     Output(#[source] io::Error),
@@ -91,12 +93,12 @@ pub fn run_attached<'a>(
         // If the request fails, assume that there is no `SELinux`. A proxy in front of Docker may allow only requests
         // about containers.
         let needs_selinux_labels = docker.info().await.is_ok_and(|info| info.needs_selinux_labels());
-        let remover = Remover::start(engine).map_err(OneOffError::Remover)?;
+        let cleanup_helper = CleanupHelper::start(engine).map_err(OneOffError::CleanupHelper)?;
 
         let attachment = one_off.attachment;
         let path = format!("/containers/create?name={}", percent_encode(one_off.name.as_deref().unwrap_or_default()));
         let mut request = create_request(one_off, secrets_dir, needs_selinux_labels);
-        request["Labels"] = remover.labels();
+        request["Labels"] = cleanup_helper.labels();
         let response = docker.post(&path, &request).await;
         // The environment variables in the request may hold secret values. Our allocator wipes freed memory, so drop
         // the request now instead of keeping it for as long as the container runs.
@@ -108,7 +110,7 @@ pub fn run_attached<'a>(
                 // answer was lost, the container may exist, so leave the helper running to remove it.
                 let has_engine_refused = error.status().is_some();
                 if has_engine_refused {
-                    remover.cancel();
+                    cleanup_helper.cancel();
                 }
                 return Err(engine.explain(error).into());
             }
@@ -117,7 +119,7 @@ pub fn run_attached<'a>(
         let container = Container { engine, docker, id, attachment };
         let exit_code = container.run(signals).await;
         match container.remove().await {
-            Ok(()) => remover.cancel(),
+            Ok(()) => cleanup_helper.cancel(),
             Err(error) => tracing::warn!(
                 container = container.id,
                 error = error.to_string(),

@@ -17,7 +17,7 @@ use wardroom_keys::{OsRandom, SecretBytes};
 use crate::agent::{Agent, AgentDependencies, StartError};
 use crate::config::AgentConfig;
 use crate::executor::{Executors, FilesOnly, HeldFiles};
-use crate::files::erase_after_kill::Eraser;
+use crate::files::erase_after_kill::ErasureHelper;
 use crate::files::{RootError, TmpfsFiles, choose_root};
 use crate::manager_client::{self, CallFailure};
 use crate::reads::{Watcher, process_start_time};
@@ -38,7 +38,7 @@ pub enum RunnerError {
     #[error(transparent)]
     Start(#[from] StartError),
     #[error("cannot start the process that erases the secrets after a crash: {0}")]
-    Eraser(#[source] std::io::Error),
+    ErasureHelper(#[source] std::io::Error),
     /// `error` is the text from the task's report.
     #[error("{error}")]
     TaskFailed { error: String },
@@ -51,7 +51,7 @@ pub struct Runner {
     tls: NodeTls,
     managers: Vec<String>,
     held_files: watch::Receiver<Option<HeldFiles>>,
-    eraser: Eraser,
+    erasure_helper: ErasureHelper,
 }
 
 impl Runner {
@@ -84,10 +84,10 @@ impl Runner {
             let mut managers = token.managers;
             managers.extend(node.managers);
 
-            let eraser = Eraser::start(&node.node_id).map_err(RunnerError::Eraser)?;
+            let erasure_helper = ErasureHelper::start(&node.node_id).map_err(RunnerError::ErasureHelper)?;
             let pid = std::process::id();
             let process = format!("{pid}:{}", process_start_time(pid).unwrap_or_default());
-            let executor = Arc::new(FilesOnly { runner: Some(process), ..FilesOnly::default() });
+            let executor = Arc::new(FilesOnly { runner_process: Some(process), ..FilesOnly::default() });
             let held_files = executor.held_files.subscribe();
             let dependencies = AgentDependencies {
                 random: Arc::new(OsRandom),
@@ -109,7 +109,7 @@ impl Runner {
                 facts: [].into(),
             };
             let agent = Agent::start(config, tls.clone(), dependencies)?;
-            Ok(Self { agent, tls, managers, held_files, eraser })
+            Ok(Self { agent, tls, managers, held_files, erasure_helper })
         })
     }
 
@@ -143,12 +143,12 @@ impl Runner {
     /// Erases all files, sends their receipts to the managers, and leaves the cluster.
     pub fn leave(self) -> BoxFuture<'static, ()> {
         Box::pin(async move {
-            let Self { agent, tls, managers, eraser, .. } = self;
+            let Self { agent, tls, managers, erasure_helper, .. } = self;
             // The helper process erases what could not be erased here.
             let _ = agent.shutdown().await;
             let departure = manager_client::call(&TcpNet, &tls, &managers, &v1::DepartRequest {});
             let _ = timeout(LEAVE_TIMEOUT, departure).await;
-            eraser.finish();
+            erasure_helper.finish();
         })
     }
 }

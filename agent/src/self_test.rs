@@ -59,7 +59,7 @@ enum TrialError {
 /// The results of a self-test. The test file stays in place until this is dropped, so that the caller can check it too.
 pub struct SelfTest {
     pub trials: Vec<Trial>,
-    delivery: Option<Delivery>,
+    test_file: Option<DeliveredFile>,
 }
 
 impl SelfTest {
@@ -71,24 +71,24 @@ impl SelfTest {
         engine: Option<LocalEngine>,
     ) -> BoxFuture<'static, Self> {
         Box::pin(async move {
-            match Delivery::new() {
-                Ok(delivery) => Self {
-                    trials: delivery.try_readers(program, service_paths, engine).await,
-                    delivery: Some(delivery),
+            match DeliveredFile::new() {
+                Ok(test_file) => Self {
+                    trials: test_file.try_readers(program, service_paths, engine).await,
+                    test_file: Some(test_file),
                 },
-                Err(problem) => Self { trials: vec![trial(Ability::Files, Err(problem))], delivery: None },
+                Err(problem) => Self { trials: vec![trial(Ability::Files, Err(problem))], test_file: None },
             }
         })
     }
 
     /// The path of the file on the host, if it could be written.
     pub fn file(&self) -> Option<PathBuf> {
-        self.delivery.as_ref().map(|delivery| delivery.job.secrets_dir.join(TARGET))
+        self.test_file.as_ref().map(|test_file| test_file.job.secrets_dir.join(TARGET))
     }
 
     /// Whether the kernel guarantees that the file never goes to swap.
     pub fn is_swap_free(&self) -> bool {
-        self.delivery.as_ref().is_some_and(|delivery| delivery.files.tmpfs.root().is_swap_free())
+        self.test_file.as_ref().is_some_and(|test_file| test_file.files.tmpfs.root().is_swap_free())
     }
 }
 
@@ -116,7 +116,7 @@ impl Drop for TestFiles {
 }
 
 /// The test file, with everything that is needed to read it as a task.
-struct Delivery {
+struct DeliveredFile {
     /// The name of the test's directory, and of its container.
     name: String,
     files: TestFiles,
@@ -124,7 +124,7 @@ struct Delivery {
     reading: watch::Receiver<Reading>,
 }
 
-impl Delivery {
+impl DeliveredFile {
     /// Writes the test file into a directory of its own, and starts watching it for reads.
     fn new() -> Result<Self, TrialError> {
         let name = format!("wardroom-self-test-{}-{}", std::process::id(), TESTS.fetch_add(1, Ordering::Relaxed));
@@ -169,7 +169,7 @@ impl Delivery {
         service_paths: Option<PathBuf>,
         engine: Option<LocalEngine>,
     ) -> Vec<Trial> {
-        // Writing files works, or this `Delivery` would not exist.
+        // Writing files works, or this `DeliveredFile` would not exist.
         let mut trials = vec![trial(Ability::Files, Ok::<_, TrialError>(()))];
         trials.push(trial(Ability::Host, sandbox::check_host_sees(&self.job.secrets_dir, service_paths.as_deref())));
 

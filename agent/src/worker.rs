@@ -65,9 +65,9 @@ impl Worker {
         self.shared.values.retain(|version| self.assignments.values.contains_key(version));
         // Tasks whose values have come back, or have gained or lost a lease, must hear of it even if their assignment
         // is unchanged.
-        self.update_tasks_with(&versions_with_new_lease);
+        self.resend_assignments_using(&versions_with_new_lease);
 
-        for task in &update.forgotten {
+        for task in &update.forgotten_logs {
             self.shared.logs.forget(task);
         }
         self.ending.retain(|_, task| !task.is_finished());
@@ -104,7 +104,7 @@ impl Worker {
     }
 
     /// Sends the current assignment again to each task that uses one of the secret `versions`.
-    fn update_tasks_with(&mut self, versions: &[VersionId]) {
+    fn resend_assignments_using(&mut self, versions: &[VersionId]) {
         for assignment in self.assignments.tasks_with(versions).cloned().collect::<Vec<_>>() {
             // The task exists already, and this flag matters only for a new one.
             let was_started = false;
@@ -164,7 +164,7 @@ impl Worker {
             );
             // Tell the tasks before dropping the values. A task that then fails to find a value already has a new
             // assignment without it.
-            self.update_tasks_with(&expired);
+            self.resend_assignments_using(&expired);
             for version in &expired {
                 self.shared.values.expire(version);
             }

@@ -1,10 +1,10 @@
 //! Defines why an executor cannot prepare, start or notify a workload. Users see each message as the error of a task.
 
 use super::container::ContainerError;
-use super::feedback::FeedbackError;
 use super::files_only::FOR_PROCESS;
 use super::process::{SignalError, SpawnError};
 use super::reload::ReloadError;
+use super::reload_result::RunReloadError;
 use super::user::UserError;
 use crate::files::service_paths::ServicePathError;
 use crate::sandbox::{HiddenDirectoryHint, PrivateMountError};
@@ -43,5 +43,5 @@ pub enum ExecutorError {
     #[error(transparent)]
     Reload(#[from] ReloadError),
     #[error(transparent)]
-    Feedback(#[from] FeedbackError),
+    RunReload(#[from] RunReloadError),
 }

@@ -2,7 +2,7 @@
 //! and other programs of the host that read the files. The task runs until it is stopped.
 //!
 //! `wardroom run` uses this executor too. Its task ends together with the process that the variable [`FOR_PROCESS`]
-//! identifies. If that process gives [feedback](super::feedback), its answer replaces a reload hook.
+//! identifies. If that process reports [reload results](super::reload_result), they replace a reload hook.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -13,9 +13,9 @@ use rustix::process::Pid;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 
-use super::feedback::{Answer, Feedback};
 use super::process::exit_handle;
 use super::reload::ReloadError;
+use super::reload_result::{Answer, RunClient};
 use super::{Executor, ExecutorError, Exit, Job, Running, WorkloadEvent, reload, unit};
 use crate::files::FileAccess;
 use crate::files::service_paths::{ServicePath, ServicePaths};
@@ -39,7 +39,7 @@ pub struct FilesOnly {
     /// embedded in `wardroom run`.
     pub held_files: watch::Sender<Option<HeldFiles>>,
     /// If this worker is embedded in `wardroom run`, the id and start time of this process, as `PID:STARTED`.
-    pub runner: Option<String>,
+    pub runner_process: Option<String>,
     /// Gives each service a path that stays the same when its task is replaced.
     pub service_paths: Option<Arc<ServicePaths>>,
 }
@@ -58,8 +58,8 @@ impl Executor for FilesOnly {
     }
 
     async fn start(&self, job: &Job, _absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
-        let tied_process = tied_process(job);
-        let lifetime = match tied_process {
+        let owning_run_process = owning_run_process(job);
+        let lifetime = match owning_run_process {
             Some(process) => Lifetime::of_process(process)?,
             None => Lifetime::UntilStopped,
         };
@@ -67,17 +67,18 @@ impl Executor for FilesOnly {
             Some(paths) => Some(paths.add(&job.service.name, &job.secrets_dir)?),
             None => None,
         };
-        // The task may belong to a `wardroom run` process: a separate one, or this one if the worker is a runner.
-        let feedback = match tied_process.or(self.runner.as_deref()) {
-            Some(process) => Feedback::if_listening(process).await,
+        // The task may belong to a `wardroom run` process: a separate one, or this one if the worker is a runner. After
+        // each change of the files, we then ask that process whether its program still works.
+        let run_client = match owning_run_process.or(self.runner_process.as_deref()) {
+            Some(process) => RunClient::if_listening(process).await,
             None => None,
         };
 
-        if self.runner.is_some() {
+        if self.runner_process.is_some() {
             let files = HeldFiles { dir: job.secrets_dir.clone(), reads: Arc::clone(&job.reads) };
             self.held_files.send_replace(Some(files));
         }
-        Ok(Box::new(FilesTask { job: job.clone(), lifetime, path, feedback }))
+        Ok(Box::new(FilesTask { job: job.clone(), lifetime, path, run_client }))
     }
 
     fn can_adopt(&self) -> bool {
@@ -96,7 +97,12 @@ impl Executor for FilesOnly {
             // The new path leads to this task, so tell the host's programs to read the files again.
             notify_of_new_task(job).await;
         }
-        Ok(Box::new(FilesTask { job: job.clone(), lifetime: Lifetime::UntilStopped, path: Some(path), feedback: None }))
+        Ok(Box::new(FilesTask {
+            job: job.clone(),
+            lifetime: Lifetime::UntilStopped,
+            path: Some(path),
+            run_client: None,
+        }))
     }
 }
 
@@ -104,7 +110,7 @@ impl FilesOnly {
     /// Returns the registry of stable per-service paths, if this task should get such a path. The temporary task of a
     /// `wardroom run` gets none.
     fn service_paths_for(&self, job: &Job) -> Option<&Arc<ServicePaths>> {
-        if tied_process(job).is_some() {
+        if owning_run_process(job).is_some() {
             return None;
         }
         self.service_paths.as_ref()
@@ -116,7 +122,7 @@ struct FilesTask {
     job: Job,
     lifetime: Lifetime,
     path: Option<ServicePath>,
-    feedback: Option<Feedback>,
+    run_client: Option<RunClient>,
 }
 
 impl FilesTask {
@@ -211,32 +217,32 @@ impl Running for FilesTask {
         WorkloadEvent::Ended(Exit::with_code(0))
     }
 
-    fn keeps_copies(&self) -> bool {
+    fn has_unit_with_copies(&self) -> bool {
         self.unit_with_copies().is_some()
     }
 
-    async fn remove_copies(&mut self) -> Result<(), ExecutorError> {
+    async fn stop_unit_with_copies(&mut self) -> Result<(), ExecutorError> {
         if let Some(unit) = self.unit_with_copies() {
             unit::stop(unit, &self.job).await?;
         }
         Ok(())
     }
 
-    fn gives_feedback(&self) -> bool {
-        self.feedback.is_some()
+    fn asks_run_for_reload_result(&self) -> bool {
+        self.run_client.is_some()
     }
 
     async fn notify_changed(&mut self, _absolute_paths: &[String]) -> Result<(), ExecutorError> {
-        // `ask` fails if the program of `wardroom run` rejects the new files. Once that process ends, stop asking.
-        if let Some(feedback) = &self.feedback
-            && matches!(feedback.ask().await?, Answer::Ended)
+        // This fails if the program of `wardroom run` does not work with the new files. Once `run` ends, stop asking.
+        if let Some(run_client) = &self.run_client
+            && matches!(run_client.ask_for_reload_result().await?, Answer::RunEnded)
         {
-            self.feedback = None;
+            self.run_client = None;
         }
         if let Some(path) = &self.path {
             path.update_access()?;
         }
-        // If the service has several tasks on this node, only the current one restarts the unit.
+        // If the service has several tasks on this node, only the one whose files are in use restarts the systemd unit.
         if restarted_unit(&self.job).is_some() && !self.is_current() {
             return Ok(());
         }
@@ -248,7 +254,7 @@ impl Running for FilesTask {
     }
 
     async fn stop(&mut self, _grace: Duration) -> Exit {
-        if let Err(error) = self.remove_copies().await {
+        if let Err(error) = self.stop_unit_with_copies().await {
             let error = error.to_string();
             tracing::error!(task = %self.job.task, error, "a unit still runs with its copies of secrets");
         }
@@ -267,7 +273,7 @@ impl Running for FilesTask {
 
 /// Returns the process whose exit also ends this task, as `PID:STARTED` (process id and start time). Returns `None` if
 /// the task's environment does not set `FOR_PROCESS`.
-fn tied_process(job: &Job) -> Option<&str> {
+fn owning_run_process(job: &Job) -> Option<&str> {
     job.run.env.iter().find_map(|variable| variable.strip_prefix(FOR_PROCESS)?.strip_prefix('='))
 }
 

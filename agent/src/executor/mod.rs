@@ -5,11 +5,11 @@
 
 mod container;
 mod error;
-pub mod feedback;
 mod files_only;
 mod health;
 mod process;
 mod reload;
+pub mod reload_result;
 pub mod shim;
 mod unit;
 pub mod user;
@@ -23,10 +23,11 @@ use tokio::sync::watch;
 use wardroom_api::v1::{Executor as ExecutorKind, RunSpec};
 use wardroom_docker::sync::SwarmSync;
 
-pub use container::{ContainerError, Containers, PullError};
 pub(crate) use container::{
-    ContainerTest, Remover, images, kill, read_in_container, remove_container, remove_if_requested, standalone_request,
+    CleanupHelper, ContainerTest, images, kill, read_in_container, remove_container, remove_if_requested,
+    standalone_request,
 };
+pub use container::{ContainerError, Containers, PullError};
 pub use error::ExecutorError;
 pub use files_only::{FilesOnly, HeldFiles};
 pub use process::{Processes, SignalError, SpawnError};
@@ -92,8 +93,10 @@ pub enum WorkloadEvent {
     Failing(String),
     /// The health check has failed too often, so the workload must be stopped.
     Unhealthy(String),
-    /// The state of the workload is unknown for this reason. An empty string means that the state is known again.
+    /// The state of the workload is unknown for this reason.
     Unknown(String),
+    /// The state of the workload is known again, after an [`Self::Unknown`] event.
+    KnownAgain,
     Ended(Exit),
 }
 
@@ -153,8 +156,9 @@ pub trait Executor: Send + Sync {
 
 /// A running workload. It is killed if this is dropped without [`Running::stop`].
 ///
-/// [`Running::next_event`] can be cancelled at any await point and called again. So can [`Running::notify_changed`], if
-/// the workload keeps copies or gives feedback. All other calls must run to their end.
+/// [`Running::next_event`] can be cancelled at any await point and called again. So can [`Running::notify_changed`] in
+/// two cases: if it restarts a systemd unit that copies the secret files, or if it asks `wardroom run` whether its
+/// program works with the new files. All other calls must run to their end.
 #[tonic::async_trait]
 pub trait Running: Send {
     /// The process id, or 0 if there is no process.
@@ -178,20 +182,20 @@ pub trait Running: Send {
         }
     }
 
-    /// Whether the workload makes its own copies of the secret files, as a systemd unit with `LoadCredential=` does.
+    /// Whether a systemd unit copies the task's secret files when it starts, as with `LoadCredential=`.
     /// Those copies must be removed before the worker reports a file as erased.
-    fn keeps_copies(&self) -> bool {
+    fn has_unit_with_copies(&self) -> bool {
         false
     }
 
-    /// Removes the workload's copies of its files, before the files change. [`Running::notify_changed`] creates new
-    /// copies.
-    async fn remove_copies(&mut self) -> Result<(), ExecutorError> {
+    /// Stops the systemd unit that has copied the task's secret files, which removes its copies. Call this before the
+    /// files change. [`Running::notify_changed`] starts the unit again.
+    async fn stop_unit_with_copies(&mut self) -> Result<(), ExecutorError> {
         Ok(())
     }
 
     /// Whether [`Running::notify_changed`] waits for `wardroom run` to say if its program works with the new files.
-    fn gives_feedback(&self) -> bool {
+    fn asks_run_for_reload_result(&self) -> bool {
         false
     }
 

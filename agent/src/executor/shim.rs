@@ -230,12 +230,12 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
 
 /// Adds `advice` to the error if the worker's systemd unit may have forbidden the step. The command of `wardroom run`
 /// has no unit, and gets no advice.
-fn with_advice(request: &Request, source: FailedStep, advice: &'static str) -> ShimError {
+fn with_advice(request: &Request, step: FailedStep, advice: &'static str) -> ShimError {
     let is_task = request.is_for_task();
-    match source.source {
-        Errno::PERM if is_task => ShimError::Forbidden { source, advice },
-        Errno::ROFS if is_task => ShimError::Forbidden { source, advice: "create it before the daemon starts" },
-        _ => ShimError::Step(source),
+    match step.source {
+        Errno::PERM if is_task => ShimError::Forbidden { source: step, advice },
+        Errno::ROFS if is_task => ShimError::Forbidden { source: step, advice: "create it before the daemon starts" },
+        _ => ShimError::Step(step),
     }
 }
 

@@ -20,8 +20,8 @@ const UNITS_FILES_DIR: &str = "/run/wardroom/files";
 
 /// Stops `wardroom-files@NAME.service` for each of the `services`, and with it the units that are bound to it.
 ///
-/// A name may be a systemd pattern such as `*`. Failures are only logged. Does nothing unless `base_dir`, the directory
-/// of the service paths, is the one in which those units look for files.
+/// A name may be a systemd pattern such as `*`. Failures are only logged. The units look for files only in
+/// `UNITS_FILES_DIR`, so nothing is stopped if this worker keeps its service paths in another `base_dir`.
 pub(crate) async fn stop_bound_units(base_dir: &Path, services: &[String]) {
     if base_dir != Path::new(UNITS_FILES_DIR) {
         return;
@@ -37,7 +37,7 @@ pub(crate) async fn stop_bound_units(base_dir: &Path, services: &[String]) {
 /// Stops the unit, and waits until it has stopped. Fails only if the unit may still be running.
 pub(super) async fn stop(unit: &str, job: &Job) -> Result<(), ReloadError> {
     match systemctl("stop", unit, job, TIMEOUT).await {
-        // Stopping also fails for a unit that does not exist, but such a unit has no copies either.
+        // Stopping also fails for a unit that does not exist, but such a unit is not running either.
         Err(error) if may_be_running(unit).await => Err(error),
         _ => Ok(()),
     }

@@ -24,10 +24,11 @@ const TRIES: u32 = 100;
 const PAUSE: Duration = Duration::from_millis(50);
 
 /// The helper process that erases the files of one worker.
-pub struct Eraser(Child);
+pub struct ErasureHelper(Child);
 
-impl Eraser {
-    /// Starts the helper process. Call this before the worker has any files.
+impl ErasureHelper {
+    /// Starts a helper process that erases the files of `node` once this process has ended, even if it was killed. Call
+    /// this before the worker has any files.
     pub fn start(node: &str) -> io::Result<Self> {
         let mut command = Command::new("/proc/self/exe");
         command.args([COMMAND, node]).env_clear().current_dir("/").process_group(0);

@@ -53,7 +53,7 @@ pub(super) fn read(task_dir: &OwnedFd) -> Option<Vec<u8>> {
 /// Whether `root` holds tasks that a daemon will adopt when it starts again.
 ///
 /// That is the case if some task has a record, and its `owner` symlink points to a state directory that still exists.
-pub(super) fn has_owner(root: &Path) -> bool {
+pub(super) fn has_adoptable_tasks(root: &Path) -> bool {
     let Ok(entries) = fs::read_dir(root) else { return false };
     let mut task_dirs = entries.flatten().map(|entry| entry.path());
     task_dirs.any(|task_dir| task_dir.join(RECORD).exists() && task_dir.join(OWNER).exists())

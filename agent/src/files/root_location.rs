@@ -45,7 +45,7 @@ struct RootLocation {
 pub fn choose_root(node: &str) -> Result<Root, RootError> {
     check_node_id(node)?;
     let _one_at_a_time = ROOT_LOCK.lock();
-    sweep_and_lock(&locations(node), node)
+    wipe_abandoned_and_lock(&locations(node), node)
 }
 
 /// Like [`choose_root`], but does not erase the files of killed workers, because their containers may still be running.
@@ -62,8 +62,8 @@ pub(crate) fn lock_root(node: &str) -> Result<Root, RootError> {
 pub(crate) fn wipe_other_roots(node: &str, root: &Root) -> Result<(), RootError> {
     let _one_at_a_time = ROOT_LOCK.lock();
     for location in locations(node) {
-        sweep(&location.path, node, location.has_own_tmpfs);
-        if location.path != root.path() && record_file::has_owner(&location.path) {
+        wipe_abandoned_roots(&location.path, node, location.has_own_tmpfs);
+        if location.path != root.path() && record_file::has_adoptable_tasks(&location.path) {
             erase_location(&location.path)?;
         }
     }
@@ -101,9 +101,9 @@ fn erase_and_release(root: &Root) -> Result<(), Errno> {
 
 /// Erases what killed workers have left in any of the `locations`, and then locks the first usable one. All locations
 /// are cleaned because an earlier worker may have chosen a different one.
-fn sweep_and_lock(locations: &[RootLocation], node: &str) -> Result<Root, RootError> {
+fn wipe_abandoned_and_lock(locations: &[RootLocation], node: &str) -> Result<Root, RootError> {
     for location in locations {
-        sweep(&location.path, node, location.has_own_tmpfs);
+        wipe_abandoned_roots(&location.path, node, location.has_own_tmpfs);
     }
     lock_first_usable(locations)
 }
@@ -228,7 +228,7 @@ fn short_reason(error: &RootError) -> String {
 
 /// Erases the roots that killed workers have left at and next to `path`, which is a possible location for `node`.
 /// `has_own_tmpfs` says whether each worker there mounts a tmpfs of its own.
-fn sweep(path: &Path, node: &str, has_own_tmpfs: bool) {
+fn wipe_abandoned_roots(path: &Path, node: &str, has_own_tmpfs: bool) {
     let Some(parent) = path.parent() else { return };
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else { return };
     // `/dev/shm` is shared by all users, so look only at entries that start like ours, with `wardroom-UID-`.
@@ -247,7 +247,7 @@ fn sweep(path: &Path, node: &str, has_own_tmpfs: bool) {
 pub(crate) fn is_abandoned(root: &Path) -> bool {
     // An empty directory may belong to a worker that is about to lock it. The lock is taken only for a moment, to find
     // out whether a running worker holds it.
-    !is_empty(root) && !record_file::has_owner(root) && Root::lock(root).is_ok()
+    !is_empty(root) && !record_file::has_adoptable_tasks(root) && Root::lock(root).is_ok()
 }
 
 /// Erases and removes the secrets directory at `path`, unless a running worker has locked it or a daemon will adopt the
@@ -261,7 +261,7 @@ fn wipe_if_abandoned(path: &Path, may_remove_if_empty: bool) {
     if is_empty(path) && must_keep_if_empty {
         return;
     }
-    if record_file::has_owner(path) {
+    if record_file::has_adoptable_tasks(path) {
         return;
     }
     if let Ok(root) = Root::lock(path) {
@@ -364,7 +364,7 @@ mod tests {
             leave_behind(&at(parent, node));
         }
         let locations = ["first", "second"].map(|parent| RootLocation { path: at(parent, "me"), has_own_tmpfs: false });
-        let root = sweep_and_lock(&locations, "me").unwrap();
+        let root = wipe_abandoned_and_lock(&locations, "me").unwrap();
         assert_eq!(root.path(), at("first", "me"));
         assert!(!at("first", "dead").exists());
         assert!(!at("second", "dead").exists());
@@ -393,16 +393,16 @@ mod tests {
             std::fs::write(directory.join("file"), "c4n4ry").unwrap();
         }
         let living = Root::lock(&shared("living")).unwrap();
-        sweep(&shared("new"), "new", true);
+        wipe_abandoned_roots(&shared("new"), "new", true);
         assert!(shared("old").exists(), "a worker may have mounted its files there in another namespace");
-        sweep(&shared("new"), "new", false);
+        wipe_abandoned_roots(&shared("new"), "new", false);
         assert!(!shared("dead").exists());
         assert!(shared("empty").exists(), "a worker may be about to lock it");
         assert!(!shared("old").exists());
         assert!(shared("living").join("file").exists());
         assert!(home.path().join("somebody-elses/file").exists());
         drop(living);
-        sweep(&shared("new"), "new", false);
+        wipe_abandoned_roots(&shared("new"), "new", false);
         assert!(!shared("living").exists());
     }
 }

@@ -46,7 +46,7 @@ pub struct ServicePaths {
     base_dir: PathBuf,
     /// For each service name, the secrets directories of its tasks on this node. The service's stable path points to
     /// the last directory in the list.
-    tasks: Mutex<BTreeMap<String, Vec<PathBuf>>>,
+    task_dirs: Mutex<BTreeMap<String, Vec<PathBuf>>>,
 }
 
 /// A guard that keeps one task registered as a possible target of its service's stable path.
@@ -60,7 +60,7 @@ pub(crate) struct ServicePath {
 
 impl ServicePaths {
     pub fn new(base_dir: PathBuf) -> Self {
-        Self { base_dir, tasks: Mutex::default() }
+        Self { base_dir, task_dirs: Mutex::default() }
     }
 
     /// Lists the services whose stable path is left over from an earlier run of the worker. A path that points to one
@@ -89,7 +89,7 @@ impl ServicePaths {
             return self.add(service, directory);
         }
         // The path points to the last task in the list, so this one goes to the front.
-        self.tasks.lock().entry(service.to_owned()).or_default().insert(0, directory.to_owned());
+        self.task_dirs.lock().entry(service.to_owned()).or_default().insert(0, directory.to_owned());
         Ok(ServicePath { paths: Arc::clone(self), service: service.to_owned(), directory: directory.to_owned() })
     }
 
@@ -99,10 +99,10 @@ impl ServicePaths {
 
     /// Points the path of `service` at `directory`, whose files must be complete.
     pub(crate) fn add(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, ServicePathError> {
-        let mut tasks = self.tasks.lock();
+        let mut task_dirs = self.task_dirs.lock();
         self.link(service, directory)
             .map_err(|source| ServicePathError::Create { path: self.base_dir.join(service), source })?;
-        tasks.entry(service.to_owned()).or_default().push(directory.to_owned());
+        task_dirs.entry(service.to_owned()).or_default().push(directory.to_owned());
         Ok(ServicePath { paths: Arc::clone(self), service: service.to_owned(), directory: directory.to_owned() })
     }
 
@@ -158,20 +158,20 @@ impl ServicePath {
 
     /// Whether the service's path points to this task.
     pub(crate) fn is_current(&self) -> bool {
-        self.paths.tasks.lock().get(&self.service).and_then(|tasks| tasks.last()) == Some(&self.directory)
+        self.paths.task_dirs.lock().get(&self.service).and_then(|dirs| dirs.last()) == Some(&self.directory)
     }
 
     /// The directory of the task to which the path will point once this task is gone.
     pub(crate) fn successor(&self) -> Option<PathBuf> {
-        let tasks = self.paths.tasks.lock();
-        tasks.get(&self.service)?.iter().rfind(|directory| **directory != self.directory).cloned()
+        let task_dirs = self.paths.task_dirs.lock();
+        task_dirs.get(&self.service)?.iter().rfind(|directory| **directory != self.directory).cloned()
     }
 
     /// Decides again whether other users may follow the service's path. Call this after the task's files have changed,
     /// because the answer depends on the files' modes.
     pub(crate) fn update_access(&self) -> Result<(), ServicePathError> {
-        let tasks = self.paths.tasks.lock();
-        let current = tasks.get(&self.service).and_then(|tasks| tasks.last()).unwrap_or(&self.directory);
+        let task_dirs = self.paths.task_dirs.lock();
+        let current = task_dirs.get(&self.service).and_then(|dirs| dirs.last()).unwrap_or(&self.directory);
         self.paths
             .link(&self.service, current)
             .map_err(|source| ServicePathError::Update { path: self.paths.base_dir.join(&self.service), source })
@@ -180,11 +180,11 @@ impl ServicePath {
 
 impl Drop for ServicePath {
     fn drop(&mut self) {
-        let mut tasks = self.paths.tasks.lock();
-        let Some(remaining) = tasks.get_mut(&self.service) else { return };
+        let mut task_dirs = self.paths.task_dirs.lock();
+        let Some(remaining) = task_dirs.get_mut(&self.service) else { return };
         remaining.retain(|directory| *directory != self.directory);
         let Some(successor) = remaining.last() else {
-            tasks.remove(&self.service);
+            task_dirs.remove(&self.service);
             self.paths.unlink(&self.service);
             return;
         };

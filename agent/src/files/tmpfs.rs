@@ -239,6 +239,7 @@ impl Files for TmpfsFiles {
     }
 
     fn write_record(&self, task: &TaskId, record: &[u8]) -> Result<(), FilesError> {
+        // `owner` is the daemon's state directory. A worker without one never adopts tasks, and so needs no records.
         let Some(owner) = &self.owner else { return Ok(()) };
         record_file::write(&self.open_task_dir(task)?, owner, record)
             .map_err(FilesError::io(format!("write the record of task {task}")))

@@ -25,11 +25,11 @@ const PAUSE: Timespec = Timespec { tv_sec: 0, tv_nsec: 10_000_000 };
 
 /// A handle to the thread that watches for reads of the worker's secret files. Dropping it stops the thread.
 pub(crate) struct EventThread {
-    shared: Arc<Shared>,
+    shared: Arc<ThreadState>,
 }
 
 /// The state that the thread shares with its handle.
-struct Shared {
+struct ThreadState {
     events: Events,
     tracker: Tracker,
     /// An eventfd that wakes the thread when there are new `requests`.
@@ -42,7 +42,7 @@ struct Shared {
 struct Requests {
     /// The health checks and `exec` sessions that have ended, by name. The thread removes each name from the `Readers`
     /// that it is paired with.
-    ended_sessions: Vec<(Arc<Readers>, String)>,
+    ended_exec_sessions: Vec<(Arc<Readers>, String)>,
     stop: bool,
 }
 
@@ -52,7 +52,7 @@ impl EventThread {
     }
 
     fn with(events: Events, callback: &ReadingCallback) -> io::Result<Self> {
-        let shared = Arc::new(Shared {
+        let shared = Arc::new(ThreadState {
             events,
             tracker: Tracker { files: Mutex::default(), processes: ProcFs::default(), callback: Arc::clone(callback) },
             wake: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
@@ -116,8 +116,8 @@ impl EventThread {
 
     /// Asks the thread to mark the health check or `exec` session `name` as ended. The thread first handles the queued
     /// events, because they may stem from that session.
-    pub(super) fn end_session(&self, readers: &Arc<Readers>, name: &str) {
-        self.shared.requests.lock().ended_sessions.push((Arc::clone(readers), name.to_owned()));
+    pub(super) fn end_exec_session(&self, readers: &Arc<Readers>, name: &str) {
+        self.shared.requests.lock().ended_exec_sessions.push((Arc::clone(readers), name.to_owned()));
         self.shared.wake_thread();
     }
 }
@@ -129,7 +129,7 @@ impl Drop for EventThread {
     }
 }
 
-impl Shared {
+impl ThreadState {
     fn wake_thread(&self) {
         // Writing only fails if 2^64 wake-ups are pending.
         let _ = rustix::io::write(&self.wake, &1_u64.to_ne_bytes());
@@ -166,8 +166,8 @@ impl Shared {
                 return;
             }
             let queue_state = self.events.read(&self.tracker);
-            for (readers, session) in requests.ended_sessions {
-                readers.sessions.lock().remove(&session);
+            for (readers, session) in requests.ended_exec_sessions {
+                readers.exec_sessions.lock().remove(&session);
             }
             self.tracker.record_exits(&exits.exited());
 
@@ -223,7 +223,7 @@ impl Tracker {
     pub(super) fn record_opening(&self, id: FileId, opener: Opener, reader: Option<Process>) -> bool {
         // The update below may need the list of all processes, which is slow to build. Load it into the cache now,
         // without holding the `files` lock, because writing a new secret file needs that lock too.
-        if self.files.lock().needs_search(id) {
+        if self.files.lock().needs_process_search(id) {
             self.processes.all();
         }
         let opening = self.files.lock().record_opening(id, opener, reader, Instant::now(), &self.processes);

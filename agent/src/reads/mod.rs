@@ -171,7 +171,7 @@ impl TaskReads {
                 }
             }
             (Reads::Kernel(thread), Some(handle)) => thread.watch(handle, keys, &self.readers, initial),
-            _ => {}
+            (Reads::Kernel(_), None) | (Reads::Disabled, _) => {}
         }
     }
 
@@ -206,9 +206,9 @@ impl TaskReads {
 
     /// Notes that a health check or `exec` session has started, so that its reads are not attributed to the task's
     /// program. Drop the returned guard when the session ends.
-    pub(crate) fn begin_session(self: &Arc<Self>, name: &str) -> Session {
-        self.readers.sessions.lock().insert(name.to_owned());
-        Session { task_reads: Arc::clone(self), name: name.to_owned() }
+    pub(crate) fn begin_exec_session(self: &Arc<Self>, name: &str) -> ExecSession {
+        self.readers.exec_sessions.lock().insert(name.to_owned());
+        ExecSession { task_reads: Arc::clone(self), name: name.to_owned() }
     }
 
     fn event_thread(&self) -> Option<&EventThread> {
@@ -229,20 +229,20 @@ impl TaskReads {
 }
 
 /// A guard that marks a health check or `exec` session as running until it is dropped.
-pub(crate) struct Session {
+pub(crate) struct ExecSession {
     task_reads: Arc<TaskReads>,
     name: String,
 }
 
-impl Drop for Session {
+impl Drop for ExecSession {
     fn drop(&mut self) {
         let readers = &self.task_reads.readers;
         if let Some(thread) = self.task_reads.event_thread() {
             // The kernel may still have events of this session queued. The thread handles them before it removes the
             // session, so that they are not mistaken for reads by the program.
-            thread.end_session(readers, &self.name);
+            thread.end_exec_session(readers, &self.name);
         } else {
-            readers.sessions.lock().remove(&self.name);
+            readers.exec_sessions.lock().remove(&self.name);
         }
     }
 }
@@ -254,7 +254,7 @@ struct Readers {
     /// The id of the program's first process, or 0 until it is known.
     first_process: AtomicU32,
     /// The names of the running health checks and `exec` sessions.
-    sessions: Mutex<BTreeSet<String>>,
+    exec_sessions: Mutex<BTreeSet<String>>,
     /// Whether a health check or an `exec` has ever been seen reading the files.
     sessions_read_files: AtomicBool,
     new_reader: Notify,

@@ -67,8 +67,8 @@ impl Watching {
 
     /// Returns when all earlier events were handled.
     fn settle(&self) {
-        drop(self.reads.begin_session("settle"));
-        while !self.reads.readers.sessions.lock().is_empty() {
+        drop(self.reads.begin_exec_session("settle"));
+        while !self.reads.readers.exec_sessions.lock().is_empty() {
             std::thread::yield_now();
         }
     }
@@ -170,7 +170,7 @@ fn inotify_detects_files_that_are_mapped_into_memory() {
 #[test]
 fn the_reader_is_unknown_while_a_health_check_runs() {
     let watching = Watching::by(inotify);
-    let check = watching.reads.begin_session("check");
+    let check = watching.reads.begin_exec_session("check");
     watching.cat();
     assert_eq!(watching.next(), Reading::Unknown);
     drop(check);

@@ -28,14 +28,14 @@ pub(super) struct TargetReads {
     is_read: bool,
     /// A process that still has an outdated version, although some other process has read the current one. The current
     /// version does not count as read until this process reads it too, or exits.
-    waits_for: Option<Process>,
+    outdated_process: Option<Process>,
     by_process: BTreeMap<Process, ReadHistory>,
     /// The reads of all processes together. Consecutive reads of the same version are listed once.
-    by_any: ReadHistory,
+    all_reads: ReadHistory,
     /// The size of `by_process` above which exited processes are removed the next time.
     prune_above: usize,
     /// Whether file events were lost, so that a process may have read a version without our noticing.
-    pub(super) is_incomplete: bool,
+    pub(super) has_lost_events: bool,
 }
 
 /// The stored form of [`TargetReads`], in the record of a task.
@@ -43,20 +43,23 @@ pub(super) struct TargetReads {
 pub(crate) struct SavedReads {
     #[serde(rename = "present")]
     current: Version,
-    waits_for: Option<Process>,
+    #[serde(rename = "waits_for")]
+    outdated_process: Option<Process>,
     by_process: Vec<(Process, ReadHistory)>,
-    by_any: ReadHistory,
-    is_incomplete: bool,
+    #[serde(rename = "by_any")]
+    all_reads: ReadHistory,
+    #[serde(rename = "is_incomplete")]
+    has_lost_events: bool,
 }
 
 impl TargetReads {
     pub(super) fn save(&self) -> SavedReads {
         SavedReads {
             current: self.current.clone(),
-            waits_for: self.waits_for,
+            outdated_process: self.outdated_process,
             by_process: self.by_process.clone().into_iter().collect(),
-            by_any: self.by_any.clone(),
-            is_incomplete: self.is_incomplete,
+            all_reads: self.all_reads.clone(),
+            has_lost_events: self.has_lost_events,
         }
     }
 
@@ -65,9 +68,9 @@ impl TargetReads {
     /// `is_read` starts out false. The earlier run's report may never have reached the managers, so the next read must
     /// be reported again.
     pub(super) fn restore(saved: SavedReads) -> Self {
-        let SavedReads { current, waits_for, by_process, by_any, is_incomplete } = saved;
+        let SavedReads { current, outdated_process, by_process, all_reads, has_lost_events } = saved;
         let by_process = by_process.into_iter().collect();
-        Self { current, waits_for, by_process, by_any, is_incomplete, is_read: false, prune_above: 0 }
+        Self { current, outdated_process, by_process, all_reads, has_lost_events, is_read: false, prune_above: 0 }
     }
 
     /// Records that the file now contains `version`.
@@ -80,7 +83,7 @@ impl TargetReads {
         }
         self.is_read = false;
         let previous = std::mem::replace(&mut self.current, version);
-        let was_partly_read = self.waits_for.take().is_some();
+        let was_partly_read = self.outdated_process.take().is_some();
         if was_partly_read { Some(previous) } else { None }
     }
 
@@ -93,8 +96,8 @@ impl TargetReads {
     }
 
     /// The process whose exit may make the current version count as read.
-    pub(super) fn waits_for(&self) -> Option<Process> {
-        self.waits_for
+    pub(super) fn outdated_process(&self) -> Option<Process> {
+        self.outdated_process
     }
 
     /// Records that `reader` has read `version`. `reader` is `None` if the process is unknown or has exited. Returns
@@ -113,8 +116,8 @@ impl TargetReads {
         }
 
         let read = (version.clone(), processes.now());
-        if last_version(&self.by_any) != Some(version) {
-            self.by_any.push(read.clone());
+        if last_version(&self.all_reads) != Some(version) {
+            self.all_reads.push(read.clone());
         }
         if let Some(reader) = reader {
             self.by_process.entry(reader).or_default().push(read);
@@ -139,7 +142,7 @@ impl TargetReads {
         if *version != self.current || self.is_read {
             return false;
         }
-        let waits_for_other_process = self.waits_for.is_some() && self.waits_for != reader;
+        let waits_for_other_process = self.outdated_process.is_some() && self.outdated_process != reader;
         if waits_for_other_process {
             // That process still has an older version, so there is no need to search again.
             return false;
@@ -149,19 +152,19 @@ impl TargetReads {
 
     /// Whether we have to search the process list before the current version can count as read. That is necessary if an
     /// older version was read, because some process may still have it.
-    pub(super) fn needs_search(&self) -> bool {
-        !self.is_read && self.by_any.iter().any(|(version, _)| *version != self.current)
+    pub(super) fn needs_process_search(&self) -> bool {
+        !self.is_read && self.all_reads.iter().any(|(version, _)| *version != self.current)
     }
 
-    /// Searches for a process that still has an outdated version, and stores it in `waits_for`. If there is none, marks
-    /// the current version as read and returns `true`.
+    /// Searches for a process that still has an outdated version, and stores it in `outdated_process`. If there is
+    /// none, marks the current version as read and returns `true`.
     pub(super) fn update_is_read(&mut self, task: &str, processes: &impl ProcessTable) -> bool {
-        self.waits_for = None;
-        if self.needs_search() {
+        self.outdated_process = None;
+        if self.needs_process_search() {
             self.forget_exited(processes);
-            self.waits_for = self.find_process_with_other_version(task, processes);
+            self.outdated_process = self.find_process_with_other_version(task, processes);
         }
-        self.is_read = self.waits_for.is_none();
+        self.is_read = self.outdated_process.is_none();
         if self.is_read {
             self.forget_earlier_reads();
         }
@@ -191,8 +194,8 @@ impl TargetReads {
         for history in self.by_process.values_mut() {
             history.drain(..history.len().saturating_sub(1));
         }
-        self.by_any.retain(|(version, _)| *version == self.current);
-        self.by_any.truncate(1);
+        self.all_reads.retain(|(version, _)| *version == self.current);
+        self.all_reads.truncate(1);
     }
 
     pub(super) fn forget(&mut self, process: Process) {
@@ -236,7 +239,7 @@ impl TargetReads {
             if self.history_of(stat.parent, stats).is_none() {
                 // Stop early for unrelated processes, which are most of those on the machine: they were forked before
                 // the file was first read, or cannot see this task's files.
-                let (_, first_read_at) = self.by_any.first()?;
+                let (_, first_read_at) = self.all_reads.first()?;
                 if *first_read_at > forked_at || !processes.sees_files_of(pid, task) {
                     return None;
                 }
@@ -245,7 +248,7 @@ impl TargetReads {
                 let is_orphan =
                     !processes.sees_files_of(stat.parent, task) || processes.is_first_of_container(stat.parent);
                 if is_orphan {
-                    return last_version_until(&self.by_any, forked_at);
+                    return last_version_until(&self.all_reads, forked_at);
                 }
             }
             pid = stat.parent;

@@ -32,10 +32,10 @@ fn each_process_with_the_old_version_has_to_read_the_new_one_or_end() {
     let mut reads = rotated(&[10, 11, 12], &mut processes);
     assert!(!read(&mut reads, 2, processes.find(10), &processes));
     assert!(!read(&mut reads, 2, processes.find(11), &processes));
-    assert_eq!(reads.waits_for(), processes.find(12));
+    assert_eq!(reads.outdated_process(), processes.find(12));
     processes.end(12);
     assert!(reads.update_is_read(TASK, &processes), "it has ended");
-    assert_eq!(reads.waits_for(), None);
+    assert_eq!(reads.outdated_process(), None);
 }
 
 #[test]
@@ -65,7 +65,7 @@ fn a_forked_child_has_what_its_parent_had_read_before() {
         let mut reads = rotated(&[10], &mut processes);
         assert_eq!(read(&mut reads, 2, processes.find(10), &processes), !has_old, "{child}");
         if has_old {
-            assert_eq!(reads.waits_for(), processes.find(child));
+            assert_eq!(reads.outdated_process(), processes.find(child));
             assert!(read(&mut reads, 2, processes.find(child), &processes), "it has read the new one itself");
         }
     }
@@ -103,5 +103,5 @@ fn ended_readers_do_not_accumulate() {
         read(&mut reads, 1, processes.find(pid), &processes);
         processes.end(pid);
     }
-    assert!(reads.by_process.len() <= PROCESSES_MAX && reads.by_any.len() == 1);
+    assert!(reads.by_process.len() <= PROCESSES_MAX && reads.all_reads.len() == 1);
 }

@@ -125,11 +125,11 @@ impl WatchedFiles {
     }
 
     /// Whether [`Self::record_opening`] may need the list of all processes for this file.
-    pub(super) fn needs_search(&self, id: FileId) -> bool {
+    pub(super) fn needs_process_search(&self, id: FileId) -> bool {
         let Some(file) = self.files.get(&id) else {
             return false;
         };
-        file.keys.iter().any(|key| self.targets.get(&key.into()).is_some_and(TargetReads::needs_search))
+        file.keys.iter().any(|key| self.targets.get(&key.into()).is_some_and(TargetReads::needs_process_search))
     }
 
     /// Records that a process has opened a file, and returns the reports that follow. `reader` is `None` if the process
@@ -181,7 +181,7 @@ impl WatchedFiles {
 
     /// The processes whose exit may make a version count as read.
     pub(super) fn awaited_processes(&self) -> BTreeSet<Process> {
-        self.targets.values().filter_map(TargetReads::waits_for).collect()
+        self.targets.values().filter_map(TargetReads::outdated_process).collect()
     }
 
     /// Forgets what an exited process had read. Returns reports for the versions that count as read without it.
@@ -189,7 +189,7 @@ impl WatchedFiles {
         let mut reports = Vec::new();
         for (TargetKey { task, target }, reads) in &mut self.targets {
             reads.forget(process);
-            if reads.waits_for() == Some(process) && reads.update_is_read(task, processes) {
+            if reads.outdated_process() == Some(process) && reads.update_is_read(task, processes) {
                 let (secret, version) = reads.current().clone();
                 let key = ReceiptKey { task: task.clone(), secret, version, target: target.clone() };
                 reports.push((key, reading_to_report(reads, now)));
@@ -201,7 +201,7 @@ impl WatchedFiles {
     /// Notes that the kernel has dropped events. Returns all watched files, because each of them may have been read.
     pub(super) fn record_lost_events(&mut self) -> Vec<ReceiptKey> {
         for reads in self.targets.values_mut() {
-            reads.is_incomplete = true;
+            reads.has_lost_events = true;
         }
         self.ids.keys().cloned().collect()
     }
@@ -210,7 +210,7 @@ impl WatchedFiles {
 /// What to report for a version that now counts as read. Normally that is `Read`. But if events were lost, a process
 /// could still have an older version without our knowing, so the result is `Unknown`.
 fn reading_to_report(reads: &TargetReads, now: Instant) -> Reading {
-    if reads.is_incomplete { Reading::Unknown } else { Reading::Read(now) }
+    if reads.has_lost_events { Reading::Unknown } else { Reading::Read(now) }
 }
 
 impl Readers {
@@ -221,13 +221,13 @@ impl Readers {
     /// running, and sessions have been seen reading the files before, the opener counts as that session. Otherwise the
     /// opener stays `Unsure`.
     fn attribute(&self, opener: Opener) -> Opener {
-        let has_session = !self.sessions.lock().is_empty();
+        let has_exec_session = !self.exec_sessions.lock().is_empty();
         match opener {
             Opener::Other => {
-                self.sessions_read_files.fetch_or(has_session, Ordering::Relaxed);
+                self.sessions_read_files.fetch_or(has_exec_session, Ordering::Relaxed);
                 Opener::Other
             }
-            Opener::Unsure if has_session => {
+            Opener::Unsure if has_exec_session => {
                 if self.sessions_read_files.load(Ordering::Relaxed) {
                     Opener::Other
                 } else {

@@ -51,11 +51,11 @@ fn an_unknown_reader_counts_unless_a_session_is_running() {
     let (mut watched, readers) = watched();
     let now = Instant::now();
     let processes = Processes::default();
-    readers.sessions.lock().insert("check".into());
+    readers.exec_sessions.lock().insert("check".into());
     assert_eq!(opened(&mut watched, now), Opening::New(vec![(key(1), Reading::Unknown)]));
     assert_eq!(watched.record_opening(FILE, Opener::Other, None, now, &processes), NOTHING);
     assert_eq!(opened(&mut watched, now), NOTHING, "checks are known to read it");
-    readers.sessions.lock().clear();
+    readers.exec_sessions.lock().clear();
     assert_eq!(opened(&mut watched, now), Opening::New(vec![(key(1), Reading::Read(now))]));
 }
 

@@ -185,13 +185,13 @@ impl LogReader {
 
     fn batches(self) -> impl Stream<Item = LogBatch> + Send + 'static {
         unfold(self, |mut reader| async move {
-            let batch = reader.batch().await?;
+            let batch = reader.next_batch().await?;
             Some((batch, reader))
         })
     }
 
     /// Returns the next lines, or `None` at the end. If the reader follows the logs, waits for new lines.
-    async fn batch(&mut self) -> Option<LogBatch> {
+    async fn next_batch(&mut self) -> Option<LogBatch> {
         loop {
             // Mark the changes as seen before reading, so that lines written later wake this reader again.
             for cursor in &mut self.cursors {
@@ -261,13 +261,13 @@ mod tests {
         one.write(OutputStream::Error, b"b");
         two.write(OutputStream::Output, b"c");
         let mut reader = LogReader::new("session", &request(false, Some(1)), &logs);
-        let batch = reader.batch().await.unwrap();
+        let batch = reader.next_batch().await.unwrap();
         assert_eq!((batch.session_id.as_str(), batch.request_id.as_str()), ("session", "r1"));
         assert_eq!(texts(&batch), ["t1 b", "t2 c"]);
         let numbers: Vec<u64> = batch.lines.iter().map(|line| line.number).collect();
         assert_eq!(numbers, [2, 1], "whoever asks again knows these");
         assert!(batch.lines[0].error && !batch.lines[1].error);
-        assert!(reader.batch().await.is_none());
+        assert!(reader.next_batch().await.is_none());
     }
 
     #[tokio::test]
@@ -278,9 +278,9 @@ mod tests {
         one.write(OutputStream::Output, b"last");
         let mut reader = LogReader::new("session", &request(false, Some(1)), &logs);
         one.write(OutputStream::Output, b"while the worker connects");
-        assert_eq!(texts(&reader.batch().await.unwrap()), ["t1 last"]);
+        assert_eq!(texts(&reader.next_batch().await.unwrap()), ["t1 last"]);
         one.write(OutputStream::Output, b"between two batches");
-        assert!(reader.batch().await.is_none());
+        assert!(reader.next_batch().await.is_none());
     }
 
     #[tokio::test]
@@ -289,13 +289,13 @@ mod tests {
         let one = logs.open(&TaskId::new("t1"));
         let two = logs.open(&TaskId::new("t2"));
         let mut reader = LogReader::new("session", &request(true, None), &logs);
-        assert!(reader.batch().await.unwrap().lines.is_empty(), "it says that it is there");
+        assert!(reader.next_batch().await.unwrap().lines.is_empty(), "it says that it is there");
         two.end("exit code 0");
         let writes = async {
             tokio::task::yield_now().await;
             one.write(OutputStream::Output, b"late");
         };
-        let (batch, ()) = tokio::join!(reader.batch(), writes);
+        let (batch, ()) = tokio::join!(reader.next_batch(), writes);
         let batch = batch.unwrap();
         assert_eq!(texts(&batch), ["t1 late"]);
         assert_eq!(batch.session_id, "", "said once");
@@ -303,7 +303,7 @@ mod tests {
             tokio::task::yield_now().await;
             logs.end(&one, "web", "exit code 3");
         };
-        let (batch, ()) = tokio::join!(reader.batch(), ends);
+        let (batch, ()) = tokio::join!(reader.next_batch(), ends);
         assert!(batch.is_none(), "nobody asked how it ended");
     }
 
@@ -317,17 +317,17 @@ mod tests {
         one.write(OutputStream::Output, b"too late to be masked");
         let with_end = |tail, since_ms, follow| LogRequest { ends: true, since_ms, ..request(follow, tail) };
         let mut reader = LogReader::new("session", &with_end(None, 0, true), &logs);
-        let batch = reader.batch().await.unwrap();
+        let batch = reader.next_batch().await.unwrap();
         assert_eq!(texts(&batch), ["t1 cannot reach the database", "t1 exit code 3"]);
         let numbers: Vec<_> = batch.lines.iter().map(|line| (line.number, line.ended)).collect();
         assert_eq!(numbers, [(1, false), (2, true)]);
         logs.end(&two, "web", "exit code 0");
-        let batch = reader.batch().await.unwrap();
+        let batch = reader.next_batch().await.unwrap();
         assert_eq!(texts(&batch), ["t2 exit code 0"], "one that wrote nothing");
-        assert!(reader.batch().await.is_none(), "each end is told once");
+        assert!(reader.next_batch().await.is_none(), "each end is told once");
         for (tail, since_ms) in [(Some(0), 0), (None, i64::MAX)] {
             let mut reader = LogReader::new("session", &with_end(tail, since_ms, false), &logs);
-            assert!(reader.batch().await.unwrap().lines.is_empty(), "it is older than what is asked for");
+            assert!(reader.next_batch().await.unwrap().lines.is_empty(), "it is older than what is asked for");
         }
     }
 
@@ -337,11 +337,11 @@ mod tests {
         let one = logs.open(&TaskId::new("t1"));
         one.write(OutputStream::Output, b"first");
         let mut reader = LogReader::new("session", &request(true, None), &logs);
-        reader.batch().await.unwrap();
+        reader.next_batch().await.unwrap();
         for _ in 0..10_000 {
             one.write(OutputStream::Output, b"many");
         }
-        let batch = reader.batch().await.unwrap();
+        let batch = reader.next_batch().await.unwrap();
         assert!(batch.lines[0].lost);
         assert!(batch.lines[1..].iter().all(|line| !line.lost), "told once");
         assert!(batch.lines.len() > 1000);

@@ -78,7 +78,7 @@ fn add_change(update: &mut Update, change: WireChange, decryptor: &mut TransitDe
         WireChange::TaskRemoved(task) => {
             update.tasks.insert(TaskId::new(task), None);
         }
-        WireChange::TaskForgotten(task) => update.forgotten.push(TaskId::new(task)),
+        WireChange::TaskForgotten(task) => update.forgotten_logs.push(TaskId::new(task)),
     }
     Ok(())
 }

@@ -1,8 +1,8 @@
 //! Keeps a task's files in line with its assignment, and reports each change to the managers in a *receipt*. The worker
 //! passes each new assignment to the task as an *order*.
 //!
-//! The other parts of a task wait through [`FileKeeper::wait_for_order`] and [`FileKeeper::run_to_completion`], so that
-//! files are erased on time whatever the task is waiting for.
+//! The other parts of a task wait through [`FileKeeper::wait_for_order`] and
+//! [`FileKeeper::await_while_erasing_revoked`], so that files are erased on time whatever the task is waiting for.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -137,7 +137,7 @@ impl FileKeeper {
     ///
     /// If a new assignment arrives meanwhile, the files that it removes are erased at once. Its other changes are left
     /// to the caller, whose next [`Self::wait_for_order`] returns immediately.
-    pub(super) async fn run_to_completion<T>(&mut self, future: impl Future<Output = T>) -> T {
+    pub(super) async fn await_while_erasing_revoked<T>(&mut self, future: impl Future<Output = T>) -> T {
         let mut future = std::pin::pin!(future);
         let mut has_new_order = false;
         loop {
@@ -185,7 +185,7 @@ impl FileKeeper {
         self.receipts.begin_file_change();
         reach(FAILPOINT);
         self.sets.id_offsets = executor.id_offsets();
-        self.sets.note_expired(&self.receipts.expired_files);
+        self.sets.note_expired_leases(&self.receipts.expired_files);
 
         let outcome = match self.sets.publish(executor.file_access(), files, &self.context.shared) {
             Ok(digests) => {
@@ -222,12 +222,12 @@ impl FileKeeper {
 
     /// Ends the work on an assignment: sends the receipts of the files that it has removed or assigned again, and tells
     /// the outbox that the task's files have stopped changing.
-    pub(super) fn finish_order(&mut self) {
+    pub(super) fn send_remaining_receipts(&mut self) {
         self.send_withdrawn_receipts();
         self.receipts.end_file_change();
     }
 
-    /// Sends a failed receipt for each of the `files`, unless this attempt is a retry.
+    /// Sends a failed receipt for each of the `files`, but only on the first attempt, because retries fail alike.
     pub(super) fn report_failure(&mut self, files: &[AssignedFile], error: &str, attempt: Attempt) {
         if attempt == Attempt::First {
             self.receipts.send_failed(files, error);
@@ -334,7 +334,7 @@ impl FileKeeper {
             Ok(erased_files) => self.report_erased(&erased_files),
             Err(error) => self.receipts.send_failed(&self.sets.existing_files(), &error.to_string()),
         }
-        self.finish_order();
+        self.send_remaining_receipts();
     }
 
     /// Erases all files when the worker is gone, and nobody is left to send receipts.

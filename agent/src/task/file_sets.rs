@@ -282,7 +282,7 @@ impl FileSets {
 
     /// Notes that the leases of these files have expired. A template that needs one of them is then left out, instead
     /// of making all files fail.
-    pub(super) fn note_expired(&mut self, files: &[AssignedFile]) {
+    pub(super) fn note_expired_leases(&mut self, files: &[AssignedFile]) {
         self.former_inputs.extend(files.iter().map(|file| file.target.clone()));
     }
 
@@ -294,7 +294,7 @@ impl FileSets {
     /// Computes the bytes of the `assigned` files. Expanding templates counts against a work limit that all tasks of
     /// the worker share.
     pub(super) fn contents(&self, assigned: &[AssignedFile], shared: &Shared) -> Result<Contents, PublishError> {
-        shared.templates.spend(|budget| {
+        shared.template_limiter.spend(|budget| {
             Contents::build(assigned, &self.former_inputs, &shared.values, &self.template_context, budget)
         })
     }

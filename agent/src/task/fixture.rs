@@ -81,7 +81,7 @@ pub(super) fn start_worker(
     let logs = Arc::new(Logs::default());
     let executors = Executors { process: executor(workloads.clone()), files: workloads.clone(), container: None };
     let shared = Shared {
-        templates: Arc::default(),
+        template_limiter: Arc::default(),
         files: files.clone(),
         executors,
         values: values.clone(),

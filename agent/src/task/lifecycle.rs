@@ -42,7 +42,7 @@ pub(super) struct TaskRunner {
     context: Arc<TaskContext>,
     /// What is needed to remove the workload after a panic. It is set from just before the workload starts until the
     /// workload is known to be gone.
-    workload: Option<(Arc<dyn Executor>, Job)>,
+    workload_to_remove: Option<(Arc<dyn Executor>, Job)>,
     /// A guard that keeps the task that replaces this one from starting. It is dropped once this task's workload is
     /// gone.
     workload_ended: Option<DropGuard>,
@@ -62,7 +62,7 @@ impl TaskRunner {
             files: FileKeeper::new(Arc::clone(&context), orders, withdrawn),
             record: RecordKeeper::new(Arc::clone(&context)),
             context,
-            workload: None,
+            workload_to_remove: None,
             workload_ended: Some(workload_ended),
             is_cleaned_up: false,
         }
@@ -91,7 +91,7 @@ impl TaskRunner {
             Ok(Ok(WorkloadOutcome::Detached)) => return,
             Ok(Ok(WorkloadOutcome::Ended(end)) | Err(end)) => {
                 // There was no panic, so `clean_up` need not remove the workload.
-                self.workload = None;
+                self.workload_to_remove = None;
                 end
             }
             Err(panic) => self.end_after_panic(&*panic),
@@ -142,8 +142,8 @@ impl TaskRunner {
 
         self.context.report_state(TaskState::Starting, "starting");
         let absolute_paths = self.files.sets().absolute_paths();
-        self.workload = Some((Arc::clone(&executor), job.clone()));
-        let start_result = self.files.run_to_completion(executor.start(&job, &absolute_paths)).await;
+        self.workload_to_remove = Some((Arc::clone(&executor), job.clone()));
+        let start_result = self.files.await_while_erasing_revoked(executor.start(&job, &absolute_paths)).await;
         let running = start_result.map_err(|error| TaskEnd::failed("starting failed", error.to_string()))?;
         self.context.reads.set_first_process(running.pid());
         if executor.file_access() == FileAccess::Container {
@@ -157,9 +157,9 @@ impl TaskRunner {
     /// Takes over and supervises the workload of an adopted task. Returns an error if the takeover fails.
     async fn adopt_workload(&mut self, resumed: Resumed) -> Result<WorkloadOutcome, TaskEnd> {
         let (executor, job) = self.executor_and_job().map_err(|end| adoption_failure(end.error))?;
-        self.workload = Some((Arc::clone(&executor), job.clone()));
-        // Do not wait through `run_to_completion` here, because it would report a revoked file as erased while a
-        // systemd unit may still have a copy. The unit can be stopped only after the adoption.
+        self.workload_to_remove = Some((Arc::clone(&executor), job.clone()));
+        // Do not erase revoked files during this wait. They would be reported as erased while a systemd unit may still
+        // have copies of them, and the unit can be stopped only after the adoption.
         let adoption = executor.adopt(&job, &self.files.sets().absolute_paths()).await;
         let running = adoption.map_err(|error| adoption_failure(error.to_string()))?;
 
@@ -172,7 +172,7 @@ impl TaskRunner {
         let TaskContext { task, shared, reads, log } = &*self.context;
         let executor = shared.executors.select(&task.run).map_err(TaskEnd::rejected)?;
         let template_context = self.files.sets().template_context();
-        let run = shared.templates.spend(|budget| template_context.expand_run(&task.run, budget));
+        let run = shared.template_limiter.spend(|budget| template_context.expand_run(&task.run, budget));
         let run = run.map_err(TaskEnd::rejected)?;
         let credentials = task.credentials.as_ref().and_then(|id| shared.values.find(id));
         let job = Job {
@@ -233,7 +233,7 @@ impl TaskRunner {
                     PublishOutcome::Failed(error) => return Err(TaskEnd::rejected(error)),
                 }
             }
-            self.files.finish_order();
+            self.files.send_remaining_receipts();
 
             if assignment.desired != Desired::Running || !has_all_values {
                 self.files.wait_for_order().await;
@@ -255,9 +255,9 @@ impl TaskRunner {
     /// receipts until the task is unassigned. Every step can be repeated, because this is called again after a panic.
     async fn clean_up(&mut self, end: &TaskEnd) {
         self.record.remove();
-        if let Some((executor, job)) = self.workload.clone() {
-            self.files.run_to_completion(executor.remove(&job)).await;
-            self.workload = None;
+        if let Some((executor, job)) = self.workload_to_remove.clone() {
+            self.files.await_while_erasing_revoked(executor.remove(&job)).await;
+            self.workload_to_remove = None;
         }
         // Dropping this guard lets the task that replaces this one start.
         self.workload_ended = None;

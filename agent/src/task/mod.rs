@@ -121,7 +121,7 @@ pub(crate) struct Shared {
     pub logs: Arc<Logs>,
     pub reads: Arc<Reads>,
     pub node: Arc<Node>,
-    pub templates: Arc<TemplateReserve>,
+    pub template_limiter: Arc<TemplateReserve>,
     pub timings: TaskTimings,
     /// Cancelled when the worker shuts down in order to restart. Tasks that the restarted worker can adopt are then
     /// left running.

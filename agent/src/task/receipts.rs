@@ -51,6 +51,7 @@ impl Receipts {
         if self.expired_files.is_empty() {
             self.outbox.change(|ledger| ledger.end_file_change(&self.task));
         } else {
+            // Keep the inventory on hold.
             self.begin_file_change();
         }
     }

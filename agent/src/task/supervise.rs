@@ -49,7 +49,7 @@ impl TaskProblems {
 struct PendingChanges {
     /// `Some` if the workload has to be notified, with the files that have changed. The list can be empty if only the
     /// reload hook has to run, because that does not depend on which files changed.
-    unnotified: Option<Vec<AssignedFile>>,
+    notification: Option<Vec<AssignedFile>>,
     /// The paths of files that changed while no signal was configured for them. If one is configured later, it is sent
     /// then.
     unsignalled: BTreeSet<String>,
@@ -59,21 +59,21 @@ impl PendingChanges {
     /// Adds the `changed` files to the next notification. `current_files` are all files that the task has now.
     fn add(&mut self, changed: Vec<AssignedFile>, current_files: &[AssignedFile]) {
         // Earlier changes stay in the notification, unless the task no longer has those files.
-        let unnotified = self.unnotified.get_or_insert_default();
-        unnotified.retain(|file| current_files.contains(file));
+        let notification = self.notification.get_or_insert_default();
+        notification.retain(|file| current_files.contains(file));
 
         // A deployment may first change a file, and only then configure a signal for it. The program has not heard of
         // that change, so send the signal now.
         for file in current_files.iter().filter(|file| file.signal.is_some()) {
             let has_missed_signal = self.unsignalled.remove(&file.target);
             if has_missed_signal && !changed.contains(file) {
-                unnotified.push(file.clone());
+                notification.push(file.clone());
             }
         }
         for file in changed.iter().filter(|file| file.signal.is_none()) {
             self.unsignalled.insert(file.target.clone());
         }
-        unnotified.extend(changed);
+        notification.extend(changed);
     }
 }
 
@@ -112,7 +112,7 @@ impl<'a> Supervisor<'a> {
         if job.run.reload.is_some() {
             // Run the reload hook at the task's start too, with a notification that lists no changed files. The host
             // programs that read the task's files may be running already.
-            pending.unnotified = Some(Vec::new());
+            pending.notification = Some(Vec::new());
         }
         Self {
             context,
@@ -130,7 +130,7 @@ impl<'a> Supervisor<'a> {
 
     /// Continues with the state that an earlier run of the worker has saved, instead of that of a new workload.
     pub(super) fn resuming(self, Resumed { report, unsignalled }: Resumed) -> Self {
-        Self { report, pending: PendingChanges { unnotified: None, unsignalled }, ..self }
+        Self { report, pending: PendingChanges { notification: None, unsignalled }, ..self }
     }
 
     /// Keeps the workload's files up to date until the workload ends or the task is told to end.
@@ -183,10 +183,11 @@ impl<'a> Supervisor<'a> {
             // adopt the task.
             self.record.remove();
         }
-        let gives_feedback = self.running.gives_feedback();
-        // The leader treats the feedback of `wardroom run` like the result of a reload hook.
-        let has_reload_hook = self.job.run.reload.is_some() || gives_feedback;
-        let had_pending_work = must_change_files || self.pending.unnotified.is_some();
+        // If the task belongs to `wardroom run`, that process may tell us whether its program works with the new files.
+        // The leader treats its answer like the result of a reload hook.
+        let asks_run = self.running.asks_run_for_reload_result();
+        let has_reload_hook = self.job.run.reload.is_some() || asks_run;
+        let had_pending_work = must_change_files || self.pending.notification.is_some();
         if must_change_files && has_reload_hook && attempt == Attempt::First {
             // Report "reloading" before reporting the new files as present. Otherwise the leader would see the files,
             // and assume that the reload hook has already succeeded.
@@ -198,21 +199,21 @@ impl<'a> Supervisor<'a> {
             self.send_pending_notification(assignment).await;
         }
 
-        let is_up_to_date = self.files.sets().is_published(&assignment.files) && self.pending.unnotified.is_none();
+        let is_up_to_date = self.files.sets().is_published(&assignment.files) && self.pending.notification.is_none();
         self.report.error = self.problems.summary();
-        if gives_feedback && had_pending_work {
-            // Ask again, because `gives_feedback` turns false if `wardroom run` has ended instead of answering.
-            let has_reloaded = is_up_to_date && self.running.gives_feedback();
+        if asks_run && had_pending_work {
+            // Check again, because the task stops asking if `wardroom run` has ended instead of answering.
+            let has_reloaded = is_up_to_date && self.running.asks_run_for_reload_result();
             self.report.message = if has_reloaded { TaskActivity::Reloaded.to_string() } else { "started".to_owned() };
         }
         // If a new assignment interrupted the reload, send no report yet. A report without an error would look like a
         // successful reload.
-        let was_interrupted = self.pending.unnotified.is_some() && self.report.error.is_empty();
+        let was_interrupted = self.pending.notification.is_some() && self.report.error.is_empty();
         if !was_interrupted {
             self.report_if_changed(self.report.clone());
         }
 
-        self.files.finish_order();
+        self.files.send_remaining_receipts();
         if is_up_to_date {
             self.record.save(self.files, self.executor, &self.report, &self.pending.unsignalled);
         }
@@ -225,11 +226,11 @@ impl<'a> Supervisor<'a> {
     /// that are still assigned.
     async fn update_files(&mut self, assignment: &AssignedTask, attempt: Attempt) -> bool {
         if !self.files.sets().is_published(&assignment.files) {
-            if self.running.keeps_copies() {
-                // `remove_copies` stops the systemd unit that has the copies, and only a notification starts the unit
-                // again. So schedule a notification even if no file ends up changing.
-                self.pending.unnotified.get_or_insert_default();
-                if let Err(error) = self.running.remove_copies().await {
+            if self.running.has_unit_with_copies() {
+                // A systemd unit has copies of the old files, and must stop before they change. Only a notification
+                // starts the unit again, so schedule one even if no file ends up changing.
+                self.pending.notification.get_or_insert_default();
+                if let Err(error) = self.running.stop_unit_with_copies().await {
                     self.problems.files = error.to_string();
                     return false;
                 }
@@ -255,10 +256,10 @@ impl<'a> Supervisor<'a> {
     /// Notifies the workload of changed files, if a notification is pending. It stays pending until it succeeds. The
     /// first failure reports the changed files as failed, and a later success reports them as present again.
     async fn send_pending_notification(&mut self, assignment: &AssignedTask) {
-        let Some(changed) = self.pending.unnotified.take() else { return };
+        let Some(changed) = self.pending.notification.take() else { return };
         let is_retry_after_failure = !self.problems.notification.is_empty();
         let Notification::Finished { error } = self.notify(&changed, &assignment.files).await else {
-            self.pending.unnotified = Some(changed);
+            self.pending.notification = Some(changed);
             return;
         };
         self.problems.notification = error;
@@ -270,7 +271,7 @@ impl<'a> Supervisor<'a> {
                 // not continue.
                 self.files.report_failure(&changed, &self.problems.notification, Attempt::First);
             }
-            self.pending.unnotified = Some(changed);
+            self.pending.notification = Some(changed);
         } else if is_retry_after_failure {
             // The notification has worked this time, but the managers still have the files marked as failed. Publishing
             // the same files again reports them as present.
@@ -287,7 +288,7 @@ impl<'a> Supervisor<'a> {
         let signals: BTreeSet<&String> = changed.iter().filter_map(|file| file.signal.as_ref()).collect();
         let mut errors = Vec::new();
         for signal in signals {
-            if let Err(error) = self.files.run_to_completion(self.running.signal(signal)).await {
+            if let Err(error) = self.files.await_while_erasing_revoked(self.running.signal(signal)).await {
                 errors.push(error);
             }
         }
@@ -309,29 +310,29 @@ impl<'a> Supervisor<'a> {
     async fn reload(&mut self, assigned: &[AssignedFile]) -> Option<Result<(), ExecutorError>> {
         let absolute_paths = self.files.sets().absolute_paths();
         let orders = self.files.watch_orders();
-        if self.running.keeps_copies() {
-            // Restart the systemd unit. It may be copying the files right now, so this wait must not go through
-            // `run_to_completion`, which erases files. A finished restart counts even if a new assignment is waiting.
+        if self.running.has_unit_with_copies() {
+            // Restart the systemd unit. It may be copying the files right now, so none must be erased during this wait.
+            // A finished restart counts even if a new assignment is waiting.
             let sets = self.files.sets();
             tokio::select! {
                 biased;
                 result = self.running.notify_changed(&absolute_paths) => Some(result),
                 () = wait_for_stop_or_other_files(orders, |files| sets.is_published(files)) => None,
             }
-        } else if self.running.gives_feedback() {
-            // Ask `wardroom run` whether its program works. Here `run_to_completion` may erase published files during
-            // the wait, so a new assignment is compared with `assigned` instead. That check comes first, so that an
-            // answer about outdated files is dropped.
-            let feedback = async {
+        } else if self.running.asks_run_for_reload_result() {
+            // Ask `wardroom run` whether its program works. Published files may be erased during this wait, so a new
+            // assignment is compared with `assigned` instead. That check comes first, so that an answer about outdated
+            // files is dropped.
+            let answer = async {
                 tokio::select! {
                     biased;
                     () = wait_for_stop_or_other_files(orders, |files| files == assigned) => None,
                     result = self.running.notify_changed(&absolute_paths) => Some(result),
                 }
             };
-            self.files.run_to_completion(feedback).await
+            self.files.await_while_erasing_revoked(answer).await
         } else {
-            Some(self.files.run_to_completion(self.running.notify_changed(&absolute_paths)).await)
+            Some(self.files.await_while_erasing_revoked(self.running.notify_changed(&absolute_paths)).await)
         }
     }
 
@@ -351,6 +352,7 @@ impl<'a> Supervisor<'a> {
             }
             WorkloadEvent::Failing(message) => self.report.health = message,
             WorkloadEvent::Unknown(message) => self.problems.unknown_state = message,
+            WorkloadEvent::KnownAgain => self.problems.unknown_state.clear(),
         }
         None
     }
@@ -362,7 +364,8 @@ impl<'a> Supervisor<'a> {
         }
     }
 
-    /// Stops the workload, unless the worker only restarts and has a record from which it can adopt the task.
+    /// Leaves the workload running if the worker is restarting and has saved a record from which its next run can adopt
+    /// the task. Otherwise stops the workload.
     async fn detach_or_stop(&mut self) -> WorkloadOutcome {
         let is_restart = self.context.shared.is_restarting();
         if is_restart && self.record.exists() {
@@ -384,12 +387,12 @@ impl<'a> Supervisor<'a> {
             Some(grace_ms) => Duration::from_millis(grace_ms),
             None => self.context.shared.timings.stop_grace,
         };
-        let exit = if self.running.keeps_copies() {
-            // Do not erase files while we wait, as `run_to_completion` would. They would be reported as erased while
-            // the systemd unit still has its copies.
+        let exit = if self.running.has_unit_with_copies() {
+            // Do not erase revoked files during this wait. They would be reported as erased while the systemd unit
+            // still has its copies of them.
             self.running.stop(grace).await
         } else {
-            self.files.run_to_completion(self.running.stop(grace)).await
+            self.files.await_while_erasing_revoked(self.running.stop(grace)).await
         };
         exit.code
     }

@@ -39,8 +39,9 @@ impl<'a> SwarmTask<'a> {
     /// Keeps the Swarm in sync until the task ends. Returns an error if the task is rejected before anything was
     /// written to the Swarm.
     pub(super) async fn run(mut self, executor: &dyn Executor, job: &Job) -> Result<TaskEnd, TaskEnd> {
-        let mut swarm = self.files.run_to_completion(executor.connect_swarm(job)).await.map_err(TaskEnd::rejected)?;
-        self.files.run_to_completion(swarm.check()).await.map_err(TaskEnd::rejected)?;
+        let mut swarm =
+            self.files.await_while_erasing_revoked(executor.connect_swarm(job)).await.map_err(TaskEnd::rejected)?;
+        self.files.await_while_erasing_revoked(swarm.check()).await.map_err(TaskEnd::rejected)?;
         // Keep going even if the task's files cannot be written. The task may still have to remove a revoked secret
         // from the Swarm.
         while let Some(assignment) = self.files.current_assignment() {
@@ -69,7 +70,7 @@ impl<'a> SwarmTask<'a> {
             PublishOutcome::Superseded => return None,
             PublishOutcome::Failed(error) => Some(error.to_string()),
         };
-        self.files.finish_order();
+        self.files.send_remaining_receipts();
         let retry_at = if publish_error.is_some() { Some(Instant::now() + RETRY_DELAY) } else { None };
 
         // After a failure, sync no files. The sync still runs, because it may have to remove revoked values.
@@ -89,7 +90,7 @@ impl<'a> SwarmTask<'a> {
                     if has_new_work(assignment, &next_assignment) {
                         return None;
                     }
-                    self.files.finish_order();
+                    self.files.send_remaining_receipts();
                 }
                 Ok(()) = statuses.changed() => {
                     let status = statuses.borrow_and_update().clone();

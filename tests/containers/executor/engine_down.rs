@@ -66,7 +66,7 @@ async fn a_container_is_followed_again_after_its_engine_was_unreachable() {
     };
     assert!(words.contains("state of the container is unknown: no container engine at"), "{words}");
     way.reconnect_engine();
-    assert_eq!(next(&mut running).await, WorkloadEvent::Unknown(String::new()), "the state is known again");
+    assert_eq!(next(&mut running).await, WorkloadEvent::KnownAgain, "the state is known again");
     way.cut().await;
     let stopped = tokio::time::timeout(Duration::from_millis(500), running.stop(Duration::from_millis(10))).await;
     assert!(stopped.is_err(), "the stop cannot be confirmed without the engine");

@@ -158,14 +158,14 @@ fn a_container_of_a_killed_worker_is_removed_at_its_next_start() {
     let networks = || docker(&["network", "ls", "-q", "--filter", &format!("label={label}")]);
     let neighbour = Containers::new(LocalEngine::from_environment(), "cluster1", "neighbour");
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    runtime.block_on(neighbour.sweep());
+    runtime.block_on(neighbour.remove_leftovers());
     assert_eq!(containers(&label).len(), 1, "containers of other running workers are kept");
     assert_ne!(images(), "", "and so are their images");
     assert_ne!(networks(), "", "and their networks");
     killed.kill().unwrap();
     killed.wait().unwrap();
     assert_eq!(containers(&label).len(), 1, "the container keeps running without its worker");
-    runtime.block_on(Containers::new(LocalEngine::from_environment(), "cluster1", &node).sweep());
+    runtime.block_on(Containers::new(LocalEngine::from_environment(), "cluster1", &node).remove_leftovers());
     assert_eq!((containers(&label), images(), networks()), (Vec::<String>::new(), String::new(), String::new()));
     // The files of the killed worker are removed with the test's own.
     let left = Bench::of(node);

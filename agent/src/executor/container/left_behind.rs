@@ -72,7 +72,7 @@ pub(super) async fn remove_all(docker: &Docker, this_run: &Labels) -> Result<(),
         }
     }
 
-    networks::sweep(docker, |labels| has_no_running_worker(labels, this_run)).await?;
+    networks::remove_left_behind(docker, |labels| has_no_running_worker(labels, this_run)).await?;
 
     let images: Vec<Summary> =
         docker.read(&format!("/images/json?{}", filters_query(&[("label", &[LINKS_LABEL])]))).await?;

@@ -38,7 +38,7 @@ pub(crate) use self::create::standalone_request;
 pub use self::error::{ContainerError, PullError};
 use self::error::{MISSING_BIND_SOURCE, SetUpError};
 use self::labels::Labels;
-pub(crate) use self::remove_after_kill::{Remover, remove_if_requested};
+pub(crate) use self::remove_after_kill::{CleanupHelper, remove_if_requested};
 pub(crate) use self::requests::{kill, remove_container};
 use self::running::Container;
 pub(crate) use self::self_test::{ContainerTest, read_in_container};
@@ -47,7 +47,7 @@ use crate::files::FileAccess;
 use crate::ids::TaskId;
 
 /// How long the start of a worker waits for the removal of old containers.
-const SWEEP_TIMEOUT: Duration = Duration::from_secs(20);
+const REMOVAL_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// Whether the containers that dead workers have left behind still need a graceful stop before they are removed.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -81,12 +81,12 @@ impl Containers {
     /// Stops and removes the containers that an earlier run of this node, or another ended worker, has left behind.
     /// Call this only while no other agent of this node runs. If the engine does not answer, this is repeated before
     /// the first container starts.
-    pub async fn sweep(&self) {
-        // Stop the containers outside of `SWEEP_TIMEOUT`, because their grace period may be longer than that.
+    pub async fn remove_leftovers(&self) {
+        // Stop the containers outside of `REMOVAL_TIMEOUT`, because their grace period may be longer than that.
         if let Some(docker) = self.engine.client() {
             left_behind::stop_containers(&docker, &self.labels).await;
         }
-        match timeout(SWEEP_TIMEOUT, self.connect_and_sweep(OldContainers::AlreadyStopped)).await {
+        match timeout(REMOVAL_TIMEOUT, self.connect_and_remove_leftovers(OldContainers::AlreadyStopped)).await {
             Ok(Ok(_docker)) => {}
             Ok(Err(error)) => tracing::debug!(%error, "cannot search for old containers of this node"),
             Err(_elapsed) => tracing::warn!("the engine is slow; old containers of this node will be removed later"),
@@ -94,13 +94,13 @@ impl Containers {
     }
 
     async fn connect(&self) -> Result<Docker, LocalEngineError> {
-        self.connect_and_sweep(OldContainers::NeedStopping).await
+        self.connect_and_remove_leftovers(OldContainers::NeedStopping).await
     }
 
     /// Connects to the Docker Engine. The first successful call also removes leftover containers and fills `self.info`.
-    async fn connect_and_sweep(&self, old_containers: OldContainers) -> Result<Docker, LocalEngineError> {
+    async fn connect_and_remove_leftovers(&self, old_containers: OldContainers) -> Result<Docker, LocalEngineError> {
         let docker = self.engine.connect().await?;
-        let info = self.info.get_or_try_init(|| self.sweep_and_read_info(&docker, old_containers)).await;
+        let info = self.info.get_or_try_init(|| self.remove_leftovers_and_read_info(&docker, old_containers)).await;
         if let Err(error) = info {
             let error = self.engine.explain(error);
             tracing::warn!(words = error.to_string(), "old containers of this node may still be running");
@@ -109,7 +109,11 @@ impl Containers {
         Ok(docker)
     }
 
-    async fn sweep_and_read_info(&self, docker: &Docker, old_containers: OldContainers) -> Result<Info, EngineError> {
+    async fn remove_leftovers_and_read_info(
+        &self,
+        docker: &Docker,
+        old_containers: OldContainers,
+    ) -> Result<Info, EngineError> {
         if old_containers == OldContainers::NeedStopping {
             left_behind::stop_containers(docker, &self.labels).await;
         }

@@ -76,7 +76,7 @@ pub(super) async fn release_networks(docker: &Docker, names: Vec<String>) {
 }
 
 /// Removes the networks that workers have created, if `is_left_behind` returns `true` for their labels.
-pub(super) async fn sweep(
+pub(super) async fn remove_left_behind(
     docker: &Docker,
     is_left_behind: impl Fn(&BTreeMap<String, String>) -> bool,
 ) -> Result<(), EngineError> {

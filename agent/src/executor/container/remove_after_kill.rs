@@ -27,13 +27,14 @@ const TRIES: u32 = 60;
 const PAUSE: Duration = Duration::from_millis(500);
 
 /// A handle to the helper process that removes a one-off container if this process is killed.
-pub(crate) struct Remover {
+pub(crate) struct CleanupHelper {
     helper: Child,
     run_id: String,
 }
 
-impl Remover {
-    /// Starts the helper process. Call this before the container is created.
+impl CleanupHelper {
+    /// Starts a helper process that removes the container if this process is killed. Call this before the container is
+    /// created.
     pub(crate) fn start(engine: &LocalEngine) -> io::Result<Self> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
         let run_id = format!("{}-{}", std::process::id(), now.as_nanos());

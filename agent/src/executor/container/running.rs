@@ -25,7 +25,7 @@ use super::requests::{inspect, kill, remove_container};
 use super::{create, links, networks};
 use crate::executor::{ExecutorError, Exit, Job, Running, WorkloadEvent};
 use crate::output::{Lines, Log, OutputReaders, Stream};
-use crate::reads::{Session, TaskReads};
+use crate::reads::{ExecSession, TaskReads};
 
 /// The pauses between requests to an engine that does not answer.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(5));
@@ -49,12 +49,12 @@ pub(super) struct Container {
     has_health_check: bool,
     was_healthy: bool,
     /// The health status that the engine has sent, such as `healthy`. It is cleared once it has been handled.
-    pending_health: String,
+    unreported_health: String,
     subscription: Option<Subscription>,
     reads: Arc<TaskReads>,
     /// The health checks and `docker exec` sessions that are running in the container, by exec id. They are tracked so
     /// that their file reads are not mistaken for reads by the task's program.
-    sessions: BTreeMap<String, Session>,
+    exec_sessions: BTreeMap<String, ExecSession>,
     /// When to try again after a failed request to Docker. `None` while Docker is reachable.
     retry_at: Option<Instant>,
     backoff: Backoff,
@@ -63,7 +63,7 @@ pub(super) struct Container {
     /// The networks to release when the container is removed.
     networks_in_use: Vec<String>,
     /// An image that was created only for this container, and is removed with it.
-    own_image: Option<String>,
+    image_with_links: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -95,16 +95,16 @@ impl Container {
             stop_signal: DEFAULT_STOP_SIGNAL.to_owned(),
             has_health_check: false,
             was_healthy: false,
-            pending_health: String::new(),
+            unreported_health: String::new(),
             subscription: None,
             reads: Arc::clone(&job.reads),
-            sessions: BTreeMap::new(),
+            exec_sessions: BTreeMap::new(),
             retry_at: None,
             backoff: RETRY_BACKOFF,
             exit: None,
             phase: Phase::Created,
             networks_in_use: Vec::new(),
-            own_image: None,
+            image_with_links: None,
         }
     }
 
@@ -173,7 +173,7 @@ impl Container {
     ) -> Result<String, SetUpError> {
         let image = links::create_image(&self.docker, &self.name, &self.run, owner, absolute_paths).await?;
         self.links.extend(absolute_paths.iter().cloned());
-        self.own_image = Some(image.clone());
+        self.image_with_links = Some(image.clone());
         Ok(image)
     }
 
@@ -238,9 +238,7 @@ impl Container {
         self.subscription = Some(self.subscribe(since));
         self.backoff.reset();
         self.retry_at = None;
-        // An empty reason means that the state is known again.
-        let known_again = WorkloadEvent::Unknown(String::new());
-        if was_unreachable { Some(known_again) } else { None }
+        if was_unreachable { Some(WorkloadEvent::KnownAgain) } else { None }
     }
 
     async fn reattach_if_disconnected(&mut self) {
@@ -257,7 +255,7 @@ impl Container {
 
     /// Turns the pending health status into an event, if the container has become healthy or unhealthy.
     async fn take_health_event(&mut self) -> Option<WorkloadEvent> {
-        let event = match self.pending_health.as_str() {
+        let event = match self.unreported_health.as_str() {
             "healthy" if !self.was_healthy => {
                 self.was_healthy = true;
                 Some(WorkloadEvent::Healthy)
@@ -265,7 +263,7 @@ impl Container {
             "unhealthy" => Some(WorkloadEvent::Unhealthy(self.describe_last_check().await)),
             _ => None,
         };
-        self.pending_health.clear();
+        self.unreported_health.clear();
         event
     }
 
@@ -287,7 +285,7 @@ impl Container {
     /// Notes what an event says about the container's `exec` sessions or its health.
     fn record_event(&mut self, Event { action, actor }: Event) {
         if action.starts_with("exec_") {
-            self.track_session(&action, actor.attributes.exec_id.as_deref());
+            self.track_exec_session(&action, actor.attributes.exec_id.as_deref());
             return;
         }
         if action == "unpause" && self.output.have_finished() {
@@ -297,30 +295,32 @@ impl Container {
         }
         // Any other event leaves the status empty. No status is lost, because `next_event` has taken the previous one.
         let health = action.strip_prefix("health_status: ").unwrap_or_default();
-        health.clone_into(&mut self.pending_health);
+        health.clone_into(&mut self.unreported_health);
     }
 
     /// Notes the start or the end of an `exec` session. Health checks are such sessions too.
-    fn track_session(&mut self, action: &str, id: Option<&str>) {
+    fn track_exec_session(&mut self, action: &str, id: Option<&str>) {
         let Some(id) = id else { return };
         if action == "exec_die" {
-            self.sessions.remove(id);
+            self.exec_sessions.remove(id);
         } else {
-            self.begin_session(id);
+            self.begin_exec_session(id);
         }
     }
 
-    /// Replaces the tracked sessions with those that are running now, because events may have been missed.
-    fn set_sessions(&mut self, running_ids: &[String]) {
-        self.sessions.retain(|id, _| running_ids.contains(id));
+    /// Replaces the tracked health checks and `docker exec` sessions with those that are running now, because events
+    /// may have been missed.
+    fn set_exec_sessions(&mut self, running_ids: &[String]) {
+        self.exec_sessions.retain(|id, _| running_ids.contains(id));
         for id in running_ids {
-            self.begin_session(id);
+            self.begin_exec_session(id);
         }
     }
 
-    fn begin_session(&mut self, id: &str) {
-        if !self.sessions.contains_key(id) {
-            self.sessions.insert(id.to_owned(), self.reads.begin_session(id));
+    /// Notes a running health check or `docker exec`, so that its reads of secrets do not count as the program's.
+    fn begin_exec_session(&mut self, id: &str) {
+        if !self.exec_sessions.contains_key(id) {
+            self.exec_sessions.insert(id.to_owned(), self.reads.begin_exec_session(id));
         }
     }
 
@@ -341,7 +341,7 @@ impl Container {
         // Only the helper images that we build for a single container have this label, and a container inherits its
         // image's labels. Remember the image, so that it is removed with the container.
         if config.labels.contains_key(LINKS_LABEL) {
-            self.own_image = Some(inspected.image.clone());
+            self.image_with_links = Some(inspected.image.clone());
         }
     }
 
@@ -357,8 +357,8 @@ impl Container {
         self.store_settings(&inspected);
         let state = inspected.state;
         if state.running {
-            self.set_sessions(&inspected.exec_ids);
-            self.pending_health = state.health.status;
+            self.set_exec_sessions(&inspected.exec_ids);
+            self.unreported_health = state.health.status;
             return Ok(());
         }
 
@@ -408,7 +408,7 @@ impl Container {
             sleep(backoff.record_failure()).await;
         }
         self.phase = Phase::Removed;
-        release_resources(&self.docker, std::mem::take(&mut self.networks_in_use), self.own_image.take()).await;
+        release_resources(&self.docker, std::mem::take(&mut self.networks_in_use), self.image_with_links.take()).await;
     }
 
     /// Sends a signal to the container, unless it has ended.
@@ -431,19 +431,19 @@ impl Drop for Container {
             let docker = self.docker.clone();
             let name = std::mem::take(&mut self.name);
             let networks_in_use = std::mem::take(&mut self.networks_in_use);
-            let own_image = self.own_image.take();
+            let image_with_links = self.image_with_links.take();
             runtime.spawn(async move {
                 let _ = remove_container(&docker, &name).await;
-                release_resources(&docker, networks_in_use, own_image).await;
+                release_resources(&docker, networks_in_use, image_with_links).await;
             });
         }
     }
 }
 
 /// Removes the networks and the image of a container that no longer exists.
-async fn release_resources(docker: &Docker, networks_in_use: Vec<String>, own_image: Option<String>) {
+async fn release_resources(docker: &Docker, networks_in_use: Vec<String>, image_with_links: Option<String>) {
     networks::release_networks(docker, networks_in_use).await;
-    if let Some(image) = own_image {
+    if let Some(image) = image_with_links {
         let _ = docker.delete(&format!("/images/{image}")).await;
     }
 }

@@ -178,7 +178,7 @@ struct HealthCheck {
 impl HealthCheck {
     /// Runs the check once. After `limit`, its process is dropped, which kills its process group.
     async fn run_within(self: Arc<Self>, limit: Duration) -> Outcome {
-        let _session = self.job.reads.begin_session("check");
+        let _session = self.job.reads.begin_exec_session("check");
         timeout(limit, self.run()).await.unwrap_or(Err(CheckError::Timeout(limit)))
     }
 

@@ -140,9 +140,10 @@ pub fn buildkit_variable() -> Option<EnvVariable> {
 }
 
 impl ImageBuild {
-    /// Searches the layers and the history of the built image for the secret values. Fails if it finds one. Also fails
-    /// if the search is incomplete, unless `allow_unsearched` is set, or the image cannot be read and the command has
-    /// sent it to a registry or a file.
+    /// Searches the layers and the history of the built image for the secret values. Fails if it finds one.
+    ///
+    /// An incomplete search is an error too, but only a note in two cases: `allow_unsearched` is set, or the image
+    /// cannot be read because the command has sent it to a registry or a file.
     pub fn check_for_leaks(
         &self,
         command: &[String],

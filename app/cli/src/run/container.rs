@@ -105,7 +105,7 @@ impl Container {
             }
             Err(OneOffError::Output(error)) => Err(Report::from(error).with_context("the container was removed")),
             Err(OneOffError::Engine(error)) => Err(container_error(&error.into())),
-            Err(error @ OneOffError::Remover(_)) => {
+            Err(error @ OneOffError::CleanupHelper(_)) => {
                 Err(Report::new(Exit::CannotRun, error.to_string())
                     .hint("check the limits on processes and open files"))
             }

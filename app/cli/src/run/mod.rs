@@ -9,8 +9,8 @@ mod child;
 mod container;
 mod descendants;
 mod grants;
-mod outcomes;
 pub mod provider;
+mod reload_server;
 pub mod render;
 mod secret_files;
 mod signals;
@@ -30,10 +30,10 @@ use std::path::PathBuf;
 use child::Child;
 use container::Container;
 use grants::{EnvVariable, RequiredSecrets};
-use outcomes::OutcomeServer;
 use provider::{ProvidedSecrets, SecretProvider};
+use reload_server::ReloadResultServer;
 use render::Rendering;
-use render::outcome_pipe::OutcomeReader;
+use render::reload_pipe::ReloadResultReader;
 use rustix::stdio::{stderr, stdout};
 use secret_files::{Recipient, SecretFiles};
 use signals::{Signals, Termination};
@@ -64,9 +64,10 @@ async fn run_with_rendering(
 
     // From here on, signals no longer kill this process, so that the files are always erased.
     let mut signals = Signals::catch()?;
-    // Only if the program reacts to new files can the worker ask whether they work. The default server has no socket.
-    let reacts_to_changes = arguments.on_change.is_some() || rendering.watches;
-    let outcomes = if reacts_to_changes { OutcomeServer::listen() } else { OutcomeServer::default() };
+    // After a rotation, the worker asks this server whether the program works with the new files, and a failure rolls
+    // the rotation back. If the program does not react to new files, use the default server, which has no socket.
+    let reacts_to_changes = arguments.on_change.is_some() || rendering.has_watch_option;
+    let reload_server = if reacts_to_changes { ReloadResultServer::listen() } else { ReloadResultServer::default() };
     let (required, mut secrets) = tokio::select! {
         result = provider.request(arguments, &user, program_name(arguments)) => {
             result.map_err(|report| grants::explain_refused_variable(report, arguments))?
@@ -76,7 +77,7 @@ async fn run_with_rendering(
 
     // For `render`, this tracks which secret versions are still in the output files. Otherwise it is `None`.
     let rendered_copies = secrets.rendered_copies(&arguments.renders, &rendering.files_with_command);
-    let setup = RunSetup { container, user, outcomes, rendering };
+    let setup = RunSetup { container, user, reload_server, rendering };
     let execution = execute(arguments, setup, &required, &mut secrets, &mut signals);
     let Some(mut rendered_copies) = rendered_copies else {
         let result = execution.await;
@@ -87,14 +88,14 @@ async fn run_with_rendering(
     // While `render` runs, and once more after it has exited, tell the managers which versions have left its files.
     let result = tokio::select! {
         result = execution => result,
-        never = rendered_copies.confirm_continually() => match never {},
+        never = rendered_copies.keep_confirming_erasures() => match never {},
     };
-    rendered_copies.confirm_now().await;
+    rendered_copies.confirm_erasures_after_exit().await;
     secrets.erase().await;
     // Erasing the secrets has made their latest versions outdated as well. If no output file exists, none can contain
     // those versions, so tell the managers that they are gone, too.
-    if rendered_copies.are_absent() {
-        rendered_copies.confirm_now().await;
+    if rendered_copies.are_output_files_absent() {
+        rendered_copies.confirm_erasures_after_exit().await;
     }
     result.map(Termination::pass_to_caller)
 }
@@ -112,7 +113,7 @@ fn program_name(arguments: &Run) -> &str {
 struct RunSetup<'a> {
     container: Option<Container>,
     user: user::User,
-    outcomes: OutcomeServer,
+    reload_server: ReloadResultServer,
     rendering: &'a Rendering,
 }
 
@@ -120,7 +121,7 @@ struct RunSetup<'a> {
 /// image, also searches the image for the secret values.
 async fn execute(
     arguments: &Run,
-    RunSetup { container, user, mut outcomes, rendering }: RunSetup<'_>,
+    RunSetup { container, user, mut reload_server, rendering }: RunSetup<'_>,
     required: &RequiredSecrets,
     secrets: &mut ProvidedSecrets<'_>,
     signals: &mut Signals,
@@ -135,6 +136,7 @@ async fn execute(
         return container.run(files.dir, variables, signals).await;
     }
 
+    // `builds` is set only by `wardroom build`. It holds the name of the secret file with the build's SSH key, if any.
     let (command, image_build) = match &arguments.builds {
         Some(ssh_target) => {
             let (command, build) = build::prepare(&arguments.command, &required.grants, ssh_target.as_deref(), &files)?;
@@ -142,7 +144,8 @@ async fn execute(
         }
         None => (arguments.command.clone(), None),
     };
-    outcomes.serve(&files.dir);
+    // From now on, the worker can ask whether the program works with its latest secret files.
+    reload_server.start_answering_worker(&files.dir);
     let launch = ProgramLaunch {
         secrets_dir: files.dir.clone(),
         is_mounted: files.is_mounted,
@@ -153,10 +156,10 @@ async fn execute(
     let program = Program { launch, command, required, files: &files };
 
     let status = if let Some(on_change) = arguments.on_change {
-        let supervisor = Supervisor::new(on_change, required, &files, signals, &outcomes)?;
+        let supervisor = Supervisor::new(on_change, required, &files, signals, &reload_server)?;
         supervisor.run(|| program.start(None)).await?
-    } else if rendering.watches {
-        program.run_and_forward_outcomes(&outcomes, signals).await?
+    } else if rendering.has_watch_option {
+        program.run_render_watch(&reload_server, signals).await?
     } else {
         let extra_variable = if image_build.is_some() { build::buildkit_variable() } else { None };
         program.start(extra_variable)?.wait(signals).await?
@@ -203,16 +206,16 @@ impl Program<'_> {
 
     /// Runs `render --watch` as the program. After each change of the secrets, `render` reports whether it could update
     /// its files, and this function passes that report on to the worker.
-    async fn run_and_forward_outcomes(
+    async fn run_render_watch(
         &self,
-        outcomes: &OutcomeServer,
+        reload_server: &ReloadResultServer,
         signals: &mut Signals,
     ) -> Result<Termination, Report> {
-        let reader = OutcomeReader::new()?;
+        let reader = ReloadResultReader::new()?;
         let child = self.start(Some(reader.pipe_variable()))?;
         tokio::select! {
             status = child.wait(signals) => status,
-            never = reader.forward(outcomes, self.files, self.required) => match never {},
+            never = reader.forward(reload_server, self.files, self.required) => match never {},
         }
     }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use signal_hook::consts::{SIGHUP, SIGINT, SIGPIPE, SIGQUIT};
 use tokio::time::{Instant, sleep, sleep_until};
-use wardroom_agent::executor::feedback::Outcome;
+use wardroom_agent::executor::reload_result::ReloadResult;
 use wardroom_commands::arguments::OnChange;
 use wardroom_report::Report;
 
@@ -14,7 +14,7 @@ use super::child::Child;
 use super::descendants::{Descendants, GRACE_PERIOD};
 use super::grants::RequiredSecrets;
 use super::note;
-use super::outcomes::OutcomeServer;
+use super::reload_server::ReloadResultServer;
 use super::secret_files::SecretFiles;
 use super::signals::{Signals, TERMINATING_SIGNALS, Termination};
 use super::watch_secrets::SecretWatcher;
@@ -29,7 +29,7 @@ pub struct Supervisor<'a> {
     required: &'a RequiredSecrets,
     files: &'a SecretFiles,
     signals: &'a mut Signals,
-    outcomes: &'a OutcomeServer,
+    reload_server: &'a ReloadResultServer,
     changes: SecretWatcher,
     descendants: Descendants,
     /// Set after a change of the files. If the program fails before this time, the new files are taken to be the cause.
@@ -72,7 +72,7 @@ impl<'a> Supervisor<'a> {
         required: &'a RequiredSecrets,
         files: &'a SecretFiles,
         signals: &'a mut Signals,
-        outcomes: &'a OutcomeServer,
+        reload_server: &'a ReloadResultServer,
     ) -> Result<Self, Report> {
         let changes = SecretWatcher::watch(&files.dir)?;
         let descendants = Descendants::adopt()?;
@@ -81,7 +81,7 @@ impl<'a> Supervisor<'a> {
             required,
             files,
             signals,
-            outcomes,
+            reload_server,
             changes,
             descendants,
             monitor_until: None,
@@ -95,7 +95,7 @@ impl<'a> Supervisor<'a> {
         self.changes.mark_seen();
         let mut start_result: Result<Child, Report> = Ok(start()?);
         // The first files are not monitored, because there are no earlier ones to go back to.
-        self.report_outcome(Outcome::Accepted);
+        self.report_reload_result(ReloadResult::Succeeded);
         loop {
             let failure = match start_result {
                 Ok(child) => match self.supervise(child).await? {
@@ -132,8 +132,8 @@ impl<'a> Supervisor<'a> {
     async fn request_rollback(&mut self, reason: &str) -> Rollback {
         // A rollback cannot bring back a secret that was revoked, or whose lease has expired.
         let has_lost_a_secret = self.count_files() < self.working_file_count;
-        self.report_outcome(Outcome::Failed(reason.to_owned()));
-        if has_lost_a_secret || !self.outcomes.has_worker() {
+        self.report_reload_result(ReloadResult::Failed(reason.to_owned()));
+        if has_lost_a_secret || !self.reload_server.has_worker_connected() {
             return Rollback::Unavailable;
         }
 
@@ -150,18 +150,18 @@ impl<'a> Supervisor<'a> {
     /// secrets and ask for a rollback.
     fn start_monitoring(&mut self) {
         self.monitor_until = Some(Instant::now() + MONITOR_TIME);
-        if !self.outcomes.has_worker() {
+        if !self.reload_server.has_worker_connected() {
             note("the worker does not watch this program, so the rotation is not rolled back if the program fails");
         }
     }
 
     /// Ends the monitoring period, and tells the worker whether the program works with its latest files.
-    fn report_outcome(&mut self, outcome: Outcome) {
+    fn report_reload_result(&mut self, reload_result: ReloadResult) {
         self.monitor_until = None;
-        if outcome == Outcome::Accepted {
+        if reload_result == ReloadResult::Succeeded {
             self.working_file_count = self.count_files();
         }
-        self.outcomes.report(self.changes.last_seen(), outcome);
+        self.reload_server.report(self.changes.last_seen(), reload_result);
     }
 
     fn count_files(&self) -> usize {
@@ -199,7 +199,7 @@ impl<'a> Supervisor<'a> {
                         self.start_monitoring();
                     }
                     OnChange::Restart => {
-                        // The files that were being monitored have been replaced, so their outcome no longer matters.
+                        // The files that were being monitored have been replaced, so stop monitoring them.
                         self.monitor_until = None;
                         if !is_exit_requested {
                             self.descendants.terminate();
@@ -212,7 +212,7 @@ impl<'a> Supervisor<'a> {
                     is_killed = true;
                 }
                 // The program has kept running with its new files for the whole monitoring period.
-                () = sleep_until_deadline(self.monitor_until) => self.report_outcome(Outcome::Accepted),
+                () = sleep_until_deadline(self.monitor_until) => self.report_reload_result(ReloadResult::Succeeded),
                 () = self.descendants.next_exit() => self.descendants.reap_orphans(child.pid()),
             }
         };

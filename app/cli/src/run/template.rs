@@ -19,13 +19,13 @@ use zeroize::Zeroizing;
 const SECRET: &str = "secret";
 /// Appended to `secret` to name our version of consul-template's `secret` function, which returns the fields of a JSON
 /// value. `rename_consul_calls` rewrites templates to use that name.
-const FIELDS_SUFFIX: &str = "_fields";
+const CONSUL_SECRET_SUFFIX: &str = "_fields";
 /// The prefix with which templates for consul-template access the fields of a secret, as in `.Data.password`.
 const DATA_PREFIX: &str = ".Data";
 /// Docker's template function `split TEXT SEPARATOR`.
 const SPLIT: &str = "split";
 /// Appended to `split` to name our version of consul-template's `split` function, which takes the separator first.
-const BY_SUFFIX: &str = "_by";
+const CONSUL_SPLIT_SUFFIX: &str = "_by";
 /// The text that the template engine writes for a field that does not exist.
 const NO_VALUE: &str = "<no value>";
 
@@ -104,9 +104,9 @@ fn consul_suffixes(action: &str, template_uses_fields: bool) -> Vec<(usize, &'st
 
     let mut suffixes = Vec::new();
     if needs_fields {
-        suffixes.extend(secret_calls(action).map(|call| (call.function_end, FIELDS_SUFFIX)));
+        suffixes.extend(secret_calls(action).map(|call| (call.function_end, CONSUL_SECRET_SUFFIX)));
     }
-    suffixes.extend(find_consul_splits(action).into_iter().map(|function_end| (function_end, BY_SUFFIX)));
+    suffixes.extend(find_consul_splits(action).into_iter().map(|function_end| (function_end, CONSUL_SPLIT_SUFFIX)));
     suffixes.sort_unstable();
     suffixes
 }
@@ -226,7 +226,7 @@ fn template_functions(source: &str, secrets_dir: &Path, budget: &Budget) -> Temp
 
     let template = go_template::engine_with_docker_functions(budget)
         .func(SECRET, move |args| Ok(text_reader.read(args)?.as_str().to_value()))
-        .func(&format!("{SECRET}{FIELDS_SUFFIX}"), move |args| {
+        .func(&format!("{SECRET}{CONSUL_SECRET_SUFFIX}"), move |args| {
             Ok(to_vault_object(&fields_reader.read(args)?, &raw_json))
         })
         .func("toJSON", move |args| {
@@ -278,7 +278,7 @@ fn add_text_functions(template: Template, budget: &Budget) -> Template {
             Ok(text.replace(&from, &to).to_value())
         })
         .func("indent", move |args| indent(args, &indent_budget))
-        .func(&format!("{SPLIT}{BY_SUFFIX}"), move |args| {
+        .func(&format!("{SPLIT}{CONSUL_SPLIT_SUFFIX}"), move |args| {
             let [separator, text] = text_arguments(SPLIT, args)?;
             match text.trim() {
                 "" => Ok(Value::List([].into())),

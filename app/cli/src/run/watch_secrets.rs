@@ -65,7 +65,7 @@ impl SecretWatcher {
                 // No further change can be noticed, so wait forever.
                 return std::future::pending().await;
             };
-            // Discard the events. They only serve to wake this task, which then reads the link again.
+            // Discard the events. They only serve to wake this task, and `is_pending` then checks for new files.
             let mut buffer = [MaybeUninit::uninit(); 4096];
             let mut events = Reader::new(self.inotify.get_ref(), &mut buffer);
             while !matches!(events.next(), Err(Errno::AGAIN)) {}

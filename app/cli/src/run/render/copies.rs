@@ -80,7 +80,7 @@ struct OutdatedCopy {
 
 /// Whether the `render` process is still running.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Stage {
+enum RenderState {
     /// `render` is running, so a file that is absent may still be written.
     Running,
     Ended,
@@ -120,42 +120,42 @@ impl<'a> RenderedCopies<'a> {
 
     /// Keeps checking the output files, and tells the managers as soon as an old version is gone from them. Never
     /// returns.
-    pub async fn confirm_continually(&mut self) -> Infallible {
+    pub async fn keep_confirming_erasures(&mut self) -> Infallible {
         let mut backoff = BACKOFF;
         loop {
             // While copies are outdated, the files must be checked again even if nothing changes in the cluster.
             // `record_failure` returns a longer pause each time.
             let pause = if self.outdated.is_empty() { IDLE_TIMEOUT } else { backoff.record_failure() };
-            match timeout(pause, self.update_outdated(Stage::Running)).await {
+            match timeout(pause, self.update_outdated(RenderState::Running)).await {
                 // The list of outdated copies has changed.
                 Ok(true) => backoff.reset(),
                 // The connection is probably lost, so pause before trying again.
                 Ok(false) => sleep(backoff.record_failure()).await,
                 Err(_elapsed) => {}
             }
-            self.confirm_erased(Stage::Running).await;
+            self.confirm_erased(RenderState::Running).await;
         }
     }
 
-    /// Confirms the erasures once more, after `render` has exited. Errors are ignored, which is safe because the
-    /// managers then keep reporting the copies.
-    pub async fn confirm_now(&mut self) {
+    /// Tells the managers which old versions are gone from the output files, after `render` has exited. Errors are
+    /// ignored, which is safe because the managers then keep reporting those versions as copies.
+    pub async fn confirm_erasures_after_exit(&mut self) {
         // A new subscription starts with the current state, whereas the existing one may have unread changes.
         self.live_view = watch_cluster(&self.client, self.files_with_command);
-        let is_updated = self.update_outdated(Stage::Ended).await;
+        let is_updated = self.update_outdated(RenderState::Ended).await;
         if is_updated {
-            self.confirm_erased(Stage::Ended).await;
+            self.confirm_erased(RenderState::Ended).await;
         }
     }
 
     /// Whether none of the rendered files exists.
-    pub fn are_absent(&self) -> bool {
+    pub fn are_output_files_absent(&self) -> bool {
         self.files.iter().all(is_absent)
     }
 
     /// Updates the list of outdated copies from the cluster. While `render` is running, waits until that list changes.
     /// Returns `false` if the connection is lost or the wait times out.
-    async fn update_outdated(&mut self, stage: Stage) -> bool {
+    async fn update_outdated(&mut self, render_state: RenderState) -> bool {
         let paths = recorded_paths(self.files);
         let observe = |view: &ClusterView| {
             if let Some(task) = view.tasks_of_service(&self.service_id).next() {
@@ -165,7 +165,7 @@ impl<'a> RenderedCopies<'a> {
                 Some(task) => find_outdated_copies(view, &task.node_id, &paths),
                 None => Vec::new(),
             };
-            if outdated == self.outdated && stage == Stage::Running {
+            if outdated == self.outdated && render_state == RenderState::Running {
                 return Observation::Pending { progress: (), timeout: IDLE_TIMEOUT };
             }
             self.outdated = outdated;
@@ -176,8 +176,10 @@ impl<'a> RenderedCopies<'a> {
     }
 
     /// Confirms the erasure of the outdated copies to the managers, provided that no file still contains an old value.
-    /// While the command of an output file is pending, only revoked versions are confirmed.
-    async fn confirm_erased(&mut self, stage: Stage) {
+    ///
+    /// Until an output file's command has succeeded, a server may still use the old version. Only revoked versions are
+    /// confirmed during that time, because a revoke only asks that the value be gone from the files.
+    async fn confirm_erased(&mut self, render_state: RenderState) {
         let Some(task) = &self.task else { return };
         if self.outdated.is_empty() {
             return;
@@ -190,7 +192,7 @@ impl<'a> RenderedCopies<'a> {
 
         // Look for pending commands only after checking the contents. Otherwise `render` could rewrite a file between
         // the two checks, and we would confirm the erasure before that file's command has run.
-        let is_command_pending = self.is_any_command_pending(stage);
+        let is_command_pending = self.is_any_command_pending(render_state);
         let erased_copies = self.outdated.iter().filter(|copy| copy.is_revoked || !is_command_pending);
         let file_records: Vec<String> = erased_copies.map(|copy| copy.id.clone()).collect();
         if !file_records.is_empty()
@@ -202,10 +204,10 @@ impl<'a> RenderedCopies<'a> {
 
     /// Whether any output file's command, such as a server reload, still has to succeed. While `render` runs, a file
     /// that does not exist yet counts, because its command will run once it is written.
-    fn is_any_command_pending(&self, stage: Stage) -> bool {
+    fn is_any_command_pending(&self, render_state: RenderState) -> bool {
         self.files_with_command
             .iter()
-            .any(|file| has_pending_command(file) || (stage == Stage::Running && !file.exists()))
+            .any(|file| has_pending_command(file) || (render_state == RenderState::Running && !file.exists()))
     }
 }
 

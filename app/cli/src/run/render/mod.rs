@@ -2,7 +2,7 @@
 //! file is replaced atomically. If a template fails, the previous file remains.
 
 pub(super) mod copies;
-pub(super) mod outcome_pipe;
+pub(super) mod reload_pipe;
 mod watch;
 
 use std::cell::Cell;
@@ -38,7 +38,7 @@ const TEMPORARY_PREFIX: &str = ".wardroom-render-";
 #[derive(Default)]
 pub(super) struct Rendering {
     /// Whether `render` runs with `--watch`.
-    pub(super) watches: bool,
+    pub(super) has_watch_option: bool,
     /// The output files that have a command to run after each change.
     pub(super) files_with_command: Vec<PathBuf>,
 }
@@ -169,7 +169,7 @@ pub async fn render_from_cluster(render: &Render, provider: SecretProvider<'_>) 
 
     let jobs_with_command = jobs.iter().filter(|job| job.command.is_some());
     let files_with_command = jobs_with_command.map(|job| job.rendered_file().file).collect();
-    let rendering = Rendering { watches: render.watch, files_with_command };
+    let rendering = Rendering { has_watch_option: render.watch, files_with_command };
     Box::pin(super::run_with_rendering(&run, &rendering, provider)).await
 }
 
@@ -369,7 +369,7 @@ async fn run_pending_commands<'a>(jobs: &'a [Job], has_newer_files: &Cell<bool>)
 /// Runs the command with `sh`. If the future is dropped, the command is terminated.
 async fn run_shell_command(command: &str) -> std::io::Result<ExitStatus> {
     let shell =
-        tokio::process::Command::new("sh").args(["-c", command]).env_remove(outcome_pipe::PIPE_VARIABLE).spawn()?;
+        tokio::process::Command::new("sh").args(["-c", command]).env_remove(reload_pipe::PIPE_VARIABLE).spawn()?;
     RunningCommand(shell).wait().await
 }
 
@@ -382,7 +382,8 @@ fn has_pending_command(file: &Path) -> bool {
     metadata.modified().is_ok_and(|time| time == SystemTime::UNIX_EPOCH)
 }
 
-/// Records that the file's command has succeeded, by setting the file's timestamps to the current time.
+/// Records that the file's command has succeeded. A pending command is marked by a modification time at the Unix epoch,
+/// so this sets the file's timestamps to the current time.
 fn clear_pending_command(file: &Path) -> rustix::io::Result<()> {
     let now = Timespec { tv_sec: 0, tv_nsec: UTIME_NOW };
     let times = Timestamps { last_access: now, last_modification: now };

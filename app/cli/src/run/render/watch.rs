@@ -5,10 +5,10 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use wardroom_agent::executor::feedback::Outcome;
+use wardroom_agent::executor::reload_result::ReloadResult;
 use wardroom_api::Backoff;
 
-use super::outcome_pipe::OutcomeWriter;
+use super::reload_pipe::ReloadResultWriter;
 use super::{Access, Failure, Job, expand_template_file, run_pending_commands, write_changed_files};
 use crate::run::note;
 use crate::run::watch_secrets::SecretWatcher;
@@ -19,7 +19,7 @@ pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duratio
 /// Rewrites the files and runs their commands after each change of the secrets. Never returns. Failed templates and
 /// commands are retried until they succeed.
 pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: &Path, mut changes: SecretWatcher) {
-    let mut outcomes = OutcomeWriter::from_environment();
+    let mut pipe_to_parent = ReloadResultWriter::from_environment();
     let mut backoff = BACKOFF;
     let mut files = OutputFiles { jobs, access, secrets_dir, used_secrets: vec![Vec::new(); jobs.len()] };
     loop {
@@ -45,7 +45,7 @@ pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: 
             continue;
         }
 
-        outcomes.report(&changes.last_seen(), &outcome_of_change(&failures, secrets_dir));
+        pipe_to_parent.report(&changes.last_seen(), &to_reload_result(&failures, secrets_dir));
         let pause = backoff.next_pause();
         for Failure { report, .. } in &failures {
             // Ignore errors: a warning must not end the watch.
@@ -84,19 +84,19 @@ impl<'a> OutputFiles<'a> {
     }
 }
 
-/// Returns the outcome to report to the worker after a change of the secrets: the first failure that is not caused by a
-/// missing secret, or else `Accepted`.
-fn outcome_of_change(failures: &[Failure<'_>], secrets_dir: &Path) -> Outcome {
+/// Returns the result to report to the worker after a change of the secrets: the first failure that is not caused by a
+/// missing secret, or else `Succeeded`.
+fn to_reload_result(failures: &[Failure<'_>], secrets_dir: &Path) -> ReloadResult {
     for Failure { job, .. } in failures {
         // If one of a template's secrets was revoked, its output file is gone and the job fails on every change. Ignore
         // that failure, or the rotation of every other secret in this run would fail, too.
         let has_lost_secret = !job.file.exists() && job.secret_paths(secrets_dir).iter().any(|secret| !secret.exists());
         if !has_lost_secret {
             // Other users of the cluster can read this reason, so it quotes neither the command nor the template.
-            return Outcome::Failed(format!("the template or the command of {} has failed", job.file.display()));
+            return ReloadResult::Failed(format!("the template or the command of {} has failed", job.file.display()));
         }
     }
-    Outcome::Accepted
+    ReloadResult::Succeeded
 }
 
 /// Removes the job's file if one of the secrets in it is gone, and the template cannot be expanded without that secret.

@@ -15,27 +15,27 @@ use wardroom_api::host_files::RELOAD_TIMEOUT_MS;
 const TIMEOUT: Duration = Duration::from_millis(RELOAD_TIMEOUT_MS);
 const ANSWER_BYTES_MAX: u64 = 512;
 
-/// The verdict of `wardroom run` on whether its program works after the secret files have changed.
+/// Whether the program of `wardroom run` works after it was restarted or signalled because its secret files changed.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Outcome {
-    Accepted,
+pub enum ReloadResult {
+    Succeeded,
     /// The program does not work, for the given reason. The reason must contain no secret, because everyone who can
     /// view the cluster can read it.
     Failed(String),
 }
 
-impl Outcome {
-    /// Encodes the outcome as one line, without a newline.
+impl ReloadResult {
+    /// Encodes the result as one line, without a newline.
     pub fn encode(&self) -> String {
         match self {
-            Self::Accepted => "+".to_owned(),
+            Self::Succeeded => "+".to_owned(),
             Self::Failed(reason) => format!("-{}", printable(reason)),
         }
     }
 
     pub fn decode(text: &str) -> Option<Self> {
         if text == "+" {
-            return Some(Self::Accepted);
+            return Some(Self::Succeeded);
         }
         let reason = text.strip_prefix('-')?;
         Some(Self::Failed(printable(reason)))
@@ -53,7 +53,7 @@ pub fn address(process: &str) -> PathBuf {
 }
 
 #[derive(Debug, thiserror::Error)]
-pub enum FeedbackError {
+pub enum RunReloadError {
     #[error("{reason}")]
     Failed { reason: String },
     #[error("its program has not taken the change within {} s", TIMEOUT.as_secs())]
@@ -63,23 +63,23 @@ pub enum FeedbackError {
 }
 
 pub(super) enum Answer {
-    Accepted,
+    Succeeded,
     /// `wardroom run` is ending, so no program needs the files.
-    Ended,
+    RunEnded,
 }
 
 /// A client that asks one `wardroom run` process whether its program works with the current secret files.
-pub(super) struct Feedback {
+pub(super) struct RunClient {
     process: String,
 }
 
-impl Feedback {
+impl RunClient {
     /// Creates a client for `process`, given as `PID:STARTED` (process id and start time). Returns `None` if that
-    /// process does not listen at its feedback socket.
+    /// `wardroom run` process does not listen for questions about its program.
     pub(super) async fn if_listening(process: &str) -> Option<Self> {
-        let feedback = Self { process: process.to_owned() };
-        feedback.connect().await.ok()?;
-        Some(feedback)
+        let client = Self { process: process.to_owned() };
+        client.connect().await.ok()?;
+        Some(client)
     }
 
     async fn connect(&self) -> io::Result<UnixStream> {
@@ -92,21 +92,21 @@ impl Feedback {
 
     /// Asks whether the program works with the current files, and waits for the answer. Connecting is the question, so
     /// nothing is sent. If the program does not work, the result is an error with the reason.
-    pub(super) async fn ask(&self) -> Result<Answer, FeedbackError> {
+    pub(super) async fn ask_for_reload_result(&self) -> Result<Answer, RunReloadError> {
         let mut text = Vec::new();
         let read_answer = async { self.connect().await?.take(ANSWER_BYTES_MAX).read_to_end(&mut text).await };
-        match timeout(TIMEOUT, read_answer).await.map_err(|_elapsed| FeedbackError::Timeout)? {
+        match timeout(TIMEOUT, read_answer).await.map_err(|_elapsed| RunReloadError::Timeout)? {
             Ok(_) => {}
             Err(error) if matches!(error.kind(), io::ErrorKind::ConnectionRefused | io::ErrorKind::ConnectionReset) => {
-                return Ok(Answer::Ended);
+                return Ok(Answer::RunEnded);
             }
             Err(error) => return Err(error.into()),
         }
-        match Outcome::decode(&String::from_utf8_lossy(&text)) {
-            Some(Outcome::Accepted) => Ok(Answer::Accepted),
-            Some(Outcome::Failed(reason)) => Err(FeedbackError::Failed { reason }),
+        match ReloadResult::decode(&String::from_utf8_lossy(&text)) {
+            Some(ReloadResult::Succeeded) => Ok(Answer::Succeeded),
+            Some(ReloadResult::Failed(reason)) => Err(RunReloadError::Failed { reason }),
             // The process has closed the connection without an answer.
-            None => Ok(Answer::Ended),
+            None => Ok(Answer::RunEnded),
         }
     }
 }
@@ -122,11 +122,11 @@ mod tests {
     #[tokio::test]
     async fn only_the_named_process_is_asked() {
         let own = format!("{}:1", std::process::id());
-        assert!(Feedback::if_listening(&own).await.is_none(), "it does not listen");
+        assert!(RunClient::if_listening(&own).await.is_none(), "it does not listen");
         let _listener = UnixListener::bind(address(&own)).unwrap();
-        assert!(Feedback::if_listening(&own).await.is_some());
+        assert!(RunClient::if_listening(&own).await.is_some());
         let other = format!("{}0:1", std::process::id());
         let _impostor = UnixListener::bind(address(&other)).unwrap();
-        assert!(Feedback::if_listening(&other).await.is_none());
+        assert!(RunClient::if_listening(&other).await.is_none());
     }
 }

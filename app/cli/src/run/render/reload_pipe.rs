@@ -8,11 +8,11 @@ use std::os::fd::{AsRawFd, OwnedFd};
 
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::net::unix::pipe::Receiver;
-use wardroom_agent::executor::feedback::Outcome;
+use wardroom_agent::executor::reload_result::ReloadResult;
 use wardroom_report::Report;
 
 use crate::run::grants::{EnvVariable, RequiredSecrets};
-use crate::run::outcomes::OutcomeServer;
+use crate::run::reload_server::ReloadResultServer;
 use crate::run::secret_files::SecretFiles;
 use crate::run::watch_secrets::FileSet;
 
@@ -21,13 +21,13 @@ pub const PIPE_VARIABLE: &str = "WARDROOM_RENDER_PIPE";
 
 /// The reading end of the pipe, in the parent process. Each line identifies one set of secret files and, after a space,
 /// says whether `render` succeeded with them.
-pub struct OutcomeReader {
+pub struct ReloadResultReader {
     receiver: Receiver,
     /// The writing end of the pipe, which child processes inherit.
     write_end: OwnedFd,
 }
 
-impl OutcomeReader {
+impl ReloadResultReader {
     pub fn new() -> Result<Self, Report> {
         Self::open_pipe().map_err(|error| Report::failure(format!("cannot make a pipe: {error}")))
     }
@@ -46,43 +46,44 @@ impl OutcomeReader {
         EnvVariable { name: PIPE_VARIABLE.to_owned(), value: path.into() }
     }
 
-    /// Reads outcomes from the pipe, and reports them to the worker. Never returns.
+    /// Reads from the pipe whether `render --watch` has succeeded with each new set of secret files, and passes that on
+    /// to the worker. Never returns.
     pub async fn forward(
         self,
-        outcomes: &OutcomeServer,
+        reload_server: &ReloadResultServer,
         files: &SecretFiles,
         required: &RequiredSecrets,
     ) -> Infallible {
         let mut lines = BufReader::new(self.receiver).lines();
         while let Ok(Some(line)) = lines.next_line().await {
-            let Some((file_set, outcome)) = line.split_once(' ') else { continue };
-            let Some(outcome) = Outcome::decode(outcome) else { continue };
-            if outcome == Outcome::Accepted {
+            let Some((file_set, reload_result)) = line.split_once(' ') else { continue };
+            let Some(reload_result) = ReloadResult::decode(reload_result) else { continue };
+            if reload_result == ReloadResult::Succeeded {
                 // This process reads the secret files to check the rendered files, so the worker counts it as a user of
                 // those versions. Open the new versions now, or the old ones would still count as in use.
                 files.mark_as_read(required);
             }
-            outcomes.report(FileSet(file_set.to_owned()), outcome);
+            reload_server.report(FileSet(file_set.to_owned()), reload_result);
         }
         std::future::pending().await
     }
 }
 
-/// The writing end of the pipe, in `render --watch`. It discards all outcomes if `wardroom run` did not start `render`.
-pub struct OutcomeWriter {
+/// The writing end of the pipe, in `render --watch`. It discards all results if `wardroom run` did not start `render`.
+pub struct ReloadResultWriter {
     pipe: Option<File>,
 }
 
-impl OutcomeWriter {
+impl ReloadResultWriter {
     pub fn from_environment() -> Self {
         let Some(path) = std::env::var_os(PIPE_VARIABLE) else { return Self { pipe: None } };
         Self { pipe: File::options().write(true).open(path).ok() }
     }
 
-    pub fn report(&mut self, FileSet(set_name): &FileSet, outcome: &Outcome) {
+    pub fn report(&mut self, FileSet(set_name): &FileSet, reload_result: &ReloadResult) {
         if let Some(pipe) = &mut self.pipe {
             // A write error means that `wardroom run` has exited, in which case this process is about to be killed.
-            let _ = pipe.write_all(format!("{set_name} {}\n", outcome.encode()).as_bytes());
+            let _ = pipe.write_all(format!("{set_name} {}\n", reload_result.encode()).as_bytes());
         }
     }
 }
