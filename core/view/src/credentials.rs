@@ -130,8 +130,10 @@ pub fn manual_sql(credential: &Credential) -> &str {
     }
 }
 
-/// The command that unblocks the withdrawal or retries its failed step. Empty if there is nothing to do. The command
-/// never withdraws a credential that is in use, unless wardroom cannot restart the programs that use it.
+/// The command that lets the withdrawal of an old account or key continue. If something still uses the credential, this
+/// is the command that the leader suggests for ending the first such use. If a step has failed, the command retries it.
+/// Otherwise the result is empty. The command withdraws a credential that is in use only if wardroom cannot restart the
+/// programs that use it.
 pub fn fix_command(credential: &Credential) -> String {
     if let Some(usage) = credential.uses.first() {
         return usage.command.clone();

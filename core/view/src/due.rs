@@ -77,7 +77,7 @@ pub fn value_noun(secret: &Secret) -> &'static str {
 /// When the secret must be rotated because of its maximum age, and how. Returns `None` if it has no maximum age.
 fn max_age_due_date(secret: &Secret) -> Option<(i64, Renewal)> {
     let max_age_ms = i64::try_from(secret.max_age_ms).ok()?;
-    let too_old_ms = secrets::too_old_from_ms(secret)?;
+    let too_old_ms = secrets::exceeds_max_age_at_ms(secret)?;
 
     // A schedule that only copies the value from a source does not renew it. A person must change it at the source.
     let is_copied = sources::follow_settings(secret).is_some_and(|follow| follow.every_ms > 0);

@@ -44,14 +44,14 @@ pub fn version_with_old_value(view: &ClusterView, rotation: &Rotation) -> Option
 ///
 /// A successful rotation gets a grace period to erase the value. For one that failed or was rolled back, this returns
 /// 0, so that we warn at once.
-pub fn reported_from_ms(rotation: &Rotation) -> i64 {
+pub fn erasure_overdue_from_ms(rotation: &Rotation) -> i64 {
     if rotation.phase() == RotationPhase::Done { rotation.finished_at_ms.saturating_add(ERASURE_GRACE_MS) } else { 0 }
 }
 
 /// Explains why the old value of a finished rotation still exists. Returns `None` if the managers no longer store the
 /// value, or during the grace period for its erasure.
 pub fn why_not_erased(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<String> {
-    if now_ms < reported_from_ms(rotation) {
+    if now_ms < erasure_overdue_from_ms(rotation) {
         return None;
     }
     let old_version = version_with_old_value(view, rotation)?;

@@ -84,7 +84,7 @@ struct SecretEntry {
     /// The secret's state while it has an unfinished rotation, which is either rotating or paused.
     rotation_state: Option<SecretState>,
     /// The time from which the secret is in the state `Erasing`, if a value that should be gone still exists.
-    erasing_from_ms: Option<i64>,
+    erasing_state_from_ms: Option<i64>,
 }
 
 /// Whether an object is being added to the index or removed from it.
@@ -147,7 +147,7 @@ impl SecretIndex {
         }
 
         for secret in view.secrets.values() {
-            index.classify(secret, now_ms);
+            index.add_to_state_sets(secret, now_ms);
         }
         index
     }
@@ -289,11 +289,11 @@ impl SecretIndex {
         let entry = self.entry_mut(secret_id);
         entry.rotation_state = latest_rotation.and_then(state_during_rotation);
         if entry.pending_erasures.is_empty() {
-            entry.erasing_from_ms = first_overdue_erasure_ms(view, secret_id, &unerased);
+            entry.erasing_state_from_ms = first_overdue_erasure_ms(view, secret_id, &unerased);
             return;
         }
         // A file that awaits erasure gets no grace period, so the start time is in the past.
-        entry.erasing_from_ms = Some(0);
+        entry.erasing_state_from_ms = Some(0);
 
         // The map is moved out of the entry during the loop, because `recount_file` borrows the whole index.
         let mut pending_erasures = std::mem::take(&mut entry.pending_erasures);
@@ -317,9 +317,9 @@ impl SecretIndex {
         let changed_secrets = std::mem::take(&mut self.changed_secrets);
         for secret_id in &changed_secrets {
             self.update_rotation_and_erasures(view, secret_id);
-            self.unclassify(secret_id);
+            self.remove_from_state_sets(secret_id);
             if let Some(secret) = view.secrets.get(secret_id) {
-                self.classify(secret, now_ms);
+                self.add_to_state_sets(secret, now_ms);
             }
         }
         changed_secrets
@@ -327,7 +327,7 @@ impl SecretIndex {
 
     /// Adds the secret to the set for its state and to the other sets that apply to it, and sets timers for the times
     /// at which its state will change by itself.
-    fn classify(&mut self, secret: &Secret, now_ms: i64) {
+    fn add_to_state_sets(&mut self, secret: &Secret, now_ms: i64) {
         let id = &secret.id;
         let state = self.state(secret, now_ms);
         self.by_state.entry(state).or_default().insert(id.clone());
@@ -343,21 +343,21 @@ impl SecretIndex {
         }
 
         if let Some(entry) = self.entries.get(id)
-            && let Some(at_ms) = entry.erasing_from_ms
+            && let Some(at_ms) = entry.erasing_state_from_ms
             && at_ms > now_ms
         {
             self.timers.insert((at_ms, id.clone()));
         }
-        if let Some(at_ms) = secrets::stale_from_ms(secret)
+        if let Some(at_ms) = secrets::reported_as_stale_from_ms(secret)
             && at_ms > now_ms
         {
             self.timers.insert((at_ms, id.clone()));
         }
     }
 
-    /// Removes the secret from the sets to which [`Self::classify`] added it. Its timers stay, because an outdated
-    /// timer only causes the state to be computed once more.
-    fn unclassify(&mut self, secret_id: &str) {
+    /// Removes the secret from the sets to which [`Self::add_to_state_sets`] added it. Its timers stay, because an
+    /// outdated timer only causes the state to be computed once more.
+    fn remove_from_state_sets(&mut self, secret_id: &str) {
         for ids in self.by_state.values_mut() {
             ids.remove(secret_id);
         }
@@ -375,7 +375,7 @@ impl SecretIndex {
             if let Some(state) = entry.rotation_state {
                 return state;
             }
-            if entry.erasing_from_ms.is_some_and(|from_ms| from_ms <= now_ms) {
+            if entry.erasing_state_from_ms.is_some_and(|from_ms| from_ms <= now_ms) {
                 return SecretState::Erasing;
             }
         }
@@ -384,7 +384,7 @@ impl SecretIndex {
             SecretState::Revoked
         } else if secret.versions.last().is_some_and(|newest| newest.state() == VersionState::Failed) {
             SecretState::Failed
-        } else if secrets::stale_from_ms(secret).is_some_and(|from_ms| from_ms <= now_ms) {
+        } else if secrets::reported_as_stale_from_ms(secret).is_some_and(|from_ms| from_ms <= now_ms) {
             SecretState::Stale
         } else if entry.is_some_and(|entry| !entry.service_names.is_empty()) {
             SecretState::Ok
@@ -479,7 +479,7 @@ fn first_overdue_erasure_ms(view: &ClusterView, secret_id: &str, unerased: &[&Ro
         .iter()
         // After a rollback the old value is current again, so it is not waiting to be erased.
         .filter(|rotation| rotation.phase() != RotationPhase::RolledBack || Some(rotation.from) != current_version)
-        .map(|rotation| old_values::reported_from_ms(rotation))
+        .map(|rotation| old_values::erasure_overdue_from_ms(rotation))
         .min()
 }
 

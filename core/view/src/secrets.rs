@@ -66,7 +66,7 @@ impl SecretState {
 
 /// The first moment at which the current version is older than the policy allows. Returns `None` if the secret has no
 /// maximum age or no current version.
-pub(crate) fn too_old_from_ms(secret: &Secret) -> Option<i64> {
+pub(crate) fn exceeds_max_age_at_ms(secret: &Secret) -> Option<i64> {
     if secret.max_age_ms == 0 {
         return None;
     }
@@ -83,17 +83,17 @@ pub(crate) fn too_old_from_ms(secret: &Secret) -> Option<i64> {
 ///
 /// A scheduled rotation starts only once the maximum age is reached, and needs some time. So a secret with a working
 /// schedule gets a grace period.
-pub(crate) fn stale_from_ms(secret: &Secret) -> Option<i64> {
+pub(crate) fn reported_as_stale_from_ms(secret: &Secret) -> Option<i64> {
     const SCHEDULE_GRACE_MS: i64 = 30_000;
     let has_working_schedule = secret.schedule.is_some() && secret.schedule_error.is_empty();
     let grace_ms = if has_working_schedule { SCHEDULE_GRACE_MS } else { 0 };
-    Some(too_old_from_ms(secret)?.saturating_add(grace_ms))
+    Some(exceeds_max_age_at_ms(secret)?.saturating_add(grace_ms))
 }
 
 /// When the secret's schedule creates the next value. Managers of earlier releases do not report this time, so it is
 /// then derived from the maximum age.
 pub(crate) fn scheduled_at_ms(secret: &Secret) -> Option<i64> {
-    if secret.due_at_ms > 0 { Some(secret.due_at_ms) } else { too_old_from_ms(secret) }
+    if secret.due_at_ms > 0 { Some(secret.due_at_ms) } else { exceeds_max_age_at_ms(secret) }
 }
 
 /// Describes where the secret's next value comes from and when it is due. Returns `None` if it has no schedule.
@@ -159,7 +159,8 @@ pub fn next_version(view: &ClusterView, secret: &Secret) -> u32 {
     next_version_with_lookup(view, secret, |name| view.secret_named(name).is_some())
 }
 
-/// Like [`next_version`], but calls `secret_exists` to find out whether a name is taken.
+/// The number of the secret's next version. Version 3 of `db` is named `db_v3`, so a number is skipped if
+/// `secret_exists` says that another secret already has that name.
 pub fn next_version_with_lookup(view: &ClusterView, secret: &Secret, secret_exists: impl Fn(&str) -> bool) -> u32 {
     let first_candidate = match secret.versions.last() {
         Some(newest) => newest.number + 1,

@@ -53,9 +53,9 @@ impl TimeSpan {
 
 /// The periods during which a team could read a secret because it was granted to one of the team's services. The map is
 /// keyed by the secret's name.
-pub struct Shares<'a>(BTreeMap<&'a str, Vec<&'a SharePeriod>>);
+pub struct SharePeriodsBySecret<'a>(BTreeMap<&'a str, Vec<&'a SharePeriod>>);
 
-impl<'a> Shares<'a> {
+impl<'a> SharePeriodsBySecret<'a> {
     pub fn from_history(history: Option<&'a AccessHistory>) -> Self {
         let mut by_secret: BTreeMap<&str, Vec<_>> = BTreeMap::new();
         if let Some(history) = history {
@@ -137,6 +137,7 @@ pub fn former_operators(view: &ClusterView) -> &[FormerOperator] {
 pub(crate) fn could_read(former: &FormerOperator, secret: &Secret) -> bool {
     // No pattern gives access to the credentials of a source.
     let matches_pattern = patterns::any_matches(&former.patterns, &secret.name) && !secret.name.starts_with(SOURCE);
+    // `shared_ids` are the secrets outside its patterns that it could read too.
     matches_pattern || former.shared_ids.contains(&secret.id)
 }
 
@@ -146,13 +147,13 @@ pub fn readers_during(view: &ClusterView, secret: &Secret, lifetime: TimeSpan, n
         Some(history) => readers_in_history(history, secret, lifetime, now_ms),
         None => current_readers(view, secret, lifetime),
     };
-    readers.extend(readers_before_history(view, secret, lifetime));
+    readers.extend(readers_missing_from_history(view, secret, lifetime));
     merge_by_name(readers)
 }
 
 /// One reader for each period of the history in which an operator could read the secret during `lifetime`.
 fn readers_in_history(history: &AccessHistory, secret: &Secret, lifetime: TimeSpan, now_ms: i64) -> Vec<Reader> {
-    let shares = Shares::from_history(Some(history));
+    let shares = SharePeriodsBySecret::from_history(Some(history));
     let mut readers = Vec::new();
     for period in &history.operators {
         let Some(period_span) = TimeSpan::of_period(period, now_ms).overlap(lifetime) else { continue };
@@ -190,7 +191,7 @@ fn current_readers(view: &ClusterView, secret: &Secret, lifetime: TimeSpan) -> V
 
 /// Finds the readers that the access history misses: operators who could read the secret during `lifetime`, but lost
 /// their access before the time from which the history is complete.
-fn readers_before_history(view: &ClusterView, secret: &Secret, lifetime: TimeSpan) -> Vec<Reader> {
+fn readers_missing_from_history(view: &ClusterView, secret: &Secret, lifetime: TimeSpan) -> Vec<Reader> {
     let complete_since_ms = match history(view) {
         Some(history) => history.complete_since_ms,
         // Without a history, every former operator is missed.

@@ -14,9 +14,9 @@ enum Scope {
     DockerSwarm,
     Wardroom,
     /// A wardroom cluster that syncs secrets into a Docker Swarm.
-    Syncing,
+    SyncsSwarm,
     /// A Docker Swarm, or a wardroom cluster that syncs secrets into one.
-    AnySwarm,
+    IsOrSyncsSwarm,
     /// A wardroom cluster whose leader records findings.
     Monitored,
     /// Applies to the same clusters as `Monitored`, but clients cannot run the check, because it needs secret values or
@@ -126,8 +126,8 @@ checks! {
     };
     UnconfirmedCopies "open-copies" Wardroom "every copy of a value is accounted for";
     StoredByDocker "stored-by-docker" DockerSwarm "Docker stores no value that should have been removed";
-    SwarmReverted "swarm-reverted" Syncing "no deployment has reverted a Swarm service to an earlier secret version";
-    SwarmWaiting "swarm-waiting" AnySwarm "no rotation has been waiting long for a Docker Swarm";
+    SwarmReverted "swarm-reverted" SyncsSwarm "no deployment has reverted a Swarm service to an earlier secret version";
+    SwarmWaiting "swarm-waiting" IsOrSyncsSwarm "no rotation has been waiting long for a Docker Swarm";
     SecretAge "secret-age" Wardroom "no secret is older than its policy allows";
     SecretExpiry "secret-ends" Monitored "no value is known to expire within 14 days" {
         Failure "values in use have expired" "secret ls" About::Due;
@@ -203,8 +203,10 @@ impl Check {
             Scope::Every => true,
             Scope::DockerSwarm => backend == Backend::DockerSwarm,
             Scope::Wardroom => backend == Backend::Wardroom,
-            Scope::Syncing => view.services.values().any(swarm::is_sync_service),
-            Scope::AnySwarm => backend == Backend::DockerSwarm || view.services.values().any(swarm::is_sync_service),
+            Scope::SyncsSwarm => view.services.values().any(swarm::is_sync_service),
+            Scope::IsOrSyncsSwarm => {
+                backend == Backend::DockerSwarm || view.services.values().any(swarm::is_sync_service)
+            }
             Scope::Monitored | Scope::Leader => view.monitoring.is_some(),
         }
     }

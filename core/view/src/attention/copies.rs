@@ -42,7 +42,7 @@ fn report_removed_machines(view: &ClusterView, findings: &mut Findings) {
 
 /// Reports revoked secrets that workers of earlier releases may still have inside expanded templates.
 fn report_old_templates(view: &ClusterView, findings: &mut Findings) {
-    if !view.nodes.values().any(copies::keeps_templates) {
+    if !view.nodes.values().any(copies::is_too_old_to_erase_templates) {
         return;
     }
     let revoked_secrets = view.secrets.values().filter(|secret| secret.current == 0);
@@ -60,7 +60,7 @@ fn report_old_templates(view: &ClusterView, findings: &mut Findings) {
 /// Reports the secrets that have unconfirmed copies: the first few one by one, and the others in a single finding.
 fn report_unconfirmed_copies(view: &ClusterView, findings: &mut Findings) {
     let mut copies_by_secret: BTreeMap<(&str, &str), Vec<&FileRecord>> = BTreeMap::new();
-    for copy in view.unconfirmed_copies.values().filter(|copy| needs_attention(view, copy)) {
+    for copy in view.unconfirmed_copies.values().filter(|copy| is_unwanted_and_unconfirmable(view, copy)) {
         copies_by_secret.entry((&copy.secret_name, &copy.secret_id)).or_default().push(copy);
     }
 
@@ -109,7 +109,7 @@ fn fix_command(view: &ClusterView, secret_id: &str, name: &str, copies: &[&FileR
 ///
 /// Rendered files and copies in a Docker Swarm were made on purpose, so they are not a problem while the managers still
 /// store the version that they contain.
-fn needs_attention(view: &ClusterView, copy: &FileRecord) -> bool {
+fn is_unwanted_and_unconfirmable(view: &ClusterView, copy: &FileRecord) -> bool {
     let should_exist = copies::is_intentional(copy) && secrets::is_value_stored(view, &copy.secret_id, copy.version);
     !should_exist && !copies::can_confirm_erasure(view, copy)
 }

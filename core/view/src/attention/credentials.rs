@@ -16,7 +16,9 @@ const WITHDRAWAL_GRACE_MS: i64 = 30_000;
 pub(super) fn add_findings(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64, findings: &mut Findings) {
     for secret in secret_index.with_pending_withdrawal.iter().filter_map(|id| view.secrets.get(id)) {
         let pending = credentials::pending_withdrawals(secret);
-        for credential in pending.iter().filter(|credential| !is_covered_by_newer(credential, &pending)) {
+        for credential in
+            pending.iter().filter(|credential| !has_newer_version_with_same_accounts(credential, &pending))
+        {
             let Some(severity) = severity(view, credential, now_ms) else { continue };
             let mut command = credentials::fix_command(credential);
             if command.is_empty() {
@@ -27,7 +29,8 @@ pub(super) fn add_findings(view: &ClusterView, secret_index: &SecretIndex, now_m
     }
 
     let orphaned: Vec<Credential> = credentials::of_removed_secrets(view).cloned().collect();
-    for credential in orphaned.iter().filter(|credential| !is_covered_by_newer(credential, &orphaned)) {
+    for credential in orphaned.iter().filter(|credential| !has_newer_version_with_same_accounts(credential, &orphaned))
+    {
         let severity = if credentials::is_blocked(credential) { Severity::Failure } else { Severity::Notice };
         let command = format!("wardroom secret exposure {}@{}", credential.secret_name, credential.version);
         report_credential(findings, credential, severity, About::Sources, command);
@@ -54,7 +57,7 @@ fn report_credential(
 ///
 /// Without this, a cluster that lacks the privilege to end database sessions would get one more finding about the same
 /// account with every rotation.
-fn is_covered_by_newer(credential: &Credential, candidates: &[Credential]) -> bool {
+fn has_newer_version_with_same_accounts(credential: &Credential, candidates: &[Credential]) -> bool {
     if credentials::is_key(credential) {
         return false;
     }

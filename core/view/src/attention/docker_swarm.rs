@@ -9,6 +9,7 @@ use wardroom_api::v1::{RotationPhase, Secret, Service, TaskState, Version, Versi
 use super::{About, Check, Findings, Severity};
 use crate::{Backend, Capabilities, format, rotations, secrets};
 
+/// If the cluster is a Docker Swarm, reports old and revoked versions that services use or that Docker still stores.
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     if Capabilities::of(view).backend == Backend::Wardroom {
         return;

@@ -9,7 +9,7 @@ use super::{About, Check, Findings, Severity};
 use crate::{format, reads, rotations, secrets};
 
 /// A program gets at least this long to read a new value, because many programs poll their files.
-const MIN_READ_TIME_MS: i64 = 60_000;
+const MIN_TIME_TO_REREAD_MS: i64 = 60_000;
 
 /// Why a program should no longer have the value that it has read.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -31,13 +31,13 @@ pub(super) fn add_findings(
 ) {
     let Some(spec) = &service.spec else { return };
     let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
-    let read_time_ms = monitor_ms.max(MIN_READ_TIME_MS);
+    let time_to_reread_ms = monitor_ms.max(MIN_TIME_TO_REREAD_MS);
 
     // The names of the affected tasks, by secret id and cause.
     let mut affected_tasks: BTreeMap<(&str, Cause), BTreeSet<&str>> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.state() == TaskState::Running) {
         for used_value in reads::values_in_use(view, task) {
-            if let Some(secret_and_cause) = why_outdated(view, spec, task, used_value, read_time_ms, now_ms) {
+            if let Some(secret_and_cause) = why_outdated(view, spec, task, used_value, time_to_reread_ms, now_ms) {
                 affected_tasks.entry(secret_and_cause).or_default().insert(&task.name);
             }
         }
@@ -66,13 +66,13 @@ pub(super) fn add_findings(
 /// Checks whether the secret value that a task's program last read is outdated. If so, returns the id of the secret to
 /// report and the cause.
 ///
-/// A rotated value counts as outdated only once the new file has been there for `read_time_ms` without being read.
+/// A rotated value counts as outdated only once the new file has been there for `time_to_reread_ms` without being read.
 fn why_outdated<'a>(
     view: &ClusterView,
     spec: &ServiceSpec,
     task: &'a Task,
     used_value: &'a FileRecord,
-    read_time_ms: i64,
+    time_to_reread_ms: i64,
     now_ms: i64,
 ) -> Option<(&'a str, Cause)> {
     // For a value inside a template, examine the secret file from which the value was inserted.
@@ -93,7 +93,7 @@ fn why_outdated<'a>(
 
     let delivery = secrets::file_record(view, task, file)?;
     let had_time_to_read =
-        secrets::is_verified_delivery(delivery) && now_ms >= delivery.since_ms.saturating_add(read_time_ms);
+        secrets::is_verified_delivery(delivery) && now_ms >= delivery.since_ms.saturating_add(time_to_reread_ms);
     if had_time_to_read { Some((&file.secret_id, Cause::Rotated)) } else { None }
 }
 

@@ -73,11 +73,11 @@ pub fn placement_findings(view: &ClusterView) -> Vec<ClusterFinding> {
 /// Whether a finding should be shown to the user. Muted findings are hidden. Good-practice advice is hidden too if the
 /// whole cluster runs inside one process, as the demo does.
 pub fn is_visible(view: &ClusterView, finding: &ClusterFinding) -> bool {
-    finding.mute.is_none() && !(finding.severity == Severity::Advice && is_embedded(view))
+    finding.mute.is_none() && !(finding.severity == Severity::Advice && is_demo_or_local_cluster(view))
 }
 
 /// Whether the cluster runs inside one process, as a demo or a local cluster does.
-fn is_embedded(view: &ClusterView) -> bool {
+fn is_demo_or_local_cluster(view: &ClusterView) -> bool {
     view.managers.values().any(|status| status.is_embedded)
 }
 

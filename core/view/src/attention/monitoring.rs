@@ -94,7 +94,7 @@ fn report_missing_backup(view: &ClusterView, monitoring: &Monitoring, now_ms: i6
                 return;
             }
             // A demo or a local cluster gets only advice.
-            let severity = if super::is_embedded(view) { Severity::Advice } else { Severity::Warning };
+            let severity = if super::is_demo_or_local_cluster(view) { Severity::Advice } else { Severity::Warning };
             (severity, format!("the last backup is {} old", time::long_duration(age_ms)))
         }
     };

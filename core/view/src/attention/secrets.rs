@@ -15,11 +15,11 @@ use crate::{credentials, format, members, old_values, sources, time};
 /// How long a reachable node may take to confirm an erasure.
 const ERASURE_TIMEOUT_MS: i64 = 5_000;
 
-/// If more secrets than this have the same [`CountedProblem`], they share one finding.
+/// If more secrets than this have the same [`MinorProblem`], they share one finding.
 const MAX_SEPARATE_FINDINGS: usize = 3;
 
 /// A problem that is not urgent. A few secrets that have it are reported one by one, and many are only counted.
-struct CountedProblem {
+struct MinorProblem {
     check: Check,
     state: SecretState,
     severity: Severity,
@@ -33,7 +33,7 @@ struct CountedProblem {
     filter: &'static str,
 }
 
-const STALE: CountedProblem = CountedProblem {
+const STALE: MinorProblem = MinorProblem {
     check: Check::SecretAge,
     state: SecretState::Stale,
     severity: Severity::Warning,
@@ -43,7 +43,7 @@ const STALE: CountedProblem = CountedProblem {
     filter: "state=old",
 };
 
-const UNUSED: CountedProblem = CountedProblem {
+const UNUSED: MinorProblem = MinorProblem {
     check: Check::SecretUnused,
     state: SecretState::Unused,
     severity: Severity::Notice,
@@ -73,7 +73,7 @@ pub(super) fn add_findings(view: &ClusterView, secret_index: &SecretIndex, now_m
         report_failed_rotation(view, secret, findings);
     }
     for problem in [STALE, UNUSED] {
-        report_counted_problem(view, secret_index, &problem, &reported_ids, now_ms, findings);
+        report_minor_problem(view, secret_index, &problem, &reported_ids, now_ms, findings);
     }
     report_schedule_errors(view, secret_index, now_ms, findings);
 }
@@ -91,10 +91,10 @@ fn unreported_secrets<'a>(
 }
 
 /// Reports the secrets that have `problem` and are not among `reported_ids`: one by one, or together if there are many.
-fn report_counted_problem(
+fn report_minor_problem(
     view: &ClusterView,
     secret_index: &SecretIndex,
-    problem: &CountedProblem,
+    problem: &MinorProblem,
     reported_ids: &BTreeSet<&str>,
     now_ms: i64,
     findings: &mut Findings,

@@ -22,6 +22,7 @@ const BLOCKED_GRACE_MS: i64 = 60_000;
 /// rotation's changes again and again, so that it never finishes.
 const BUSY_GRACE_MS: i64 = 30 * 60_000;
 
+/// Reports problems in the Docker Swarms into which this cluster syncs secrets.
 pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
     for rotation in view.rotations.values().filter(|rotation| rotations::is_running(rotation)) {
         report_waiting_rotation(view, rotation, now_ms, findings);
@@ -34,6 +35,7 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
         if copy.revoked {
             report_revoked_copy(view, file_record, now_ms, findings);
         } else if let Some(secret) = view.secrets.get(&file_record.secret_id) {
+            // Each `user` is a service of the Docker Swarm that uses this copy.
             for user in swarm::users([file_record]) {
                 report_reverted_service(secret, &user, now_ms, findings);
                 report_stuck_service(view, sync_service, secret, &user, findings);

@@ -191,7 +191,7 @@ pub(crate) fn may_have_value(machine: &SuspectMachine, secret_id: &str, version:
 
 /// Whether the node runs release 0.4 or earlier. When such a worker erases a value, it keeps the expanded templates
 /// that contain the value.
-pub fn keeps_templates(node: &Node) -> bool {
+pub fn is_too_old_to_erase_templates(node: &Node) -> bool {
     ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|release| node.version.starts_with(release))
 }
 
@@ -202,7 +202,7 @@ pub fn keeps_templates(node: &Node) -> bool {
 /// open.
 fn templates_left_behind<'a>(view: &'a ClusterView, erased_file: &FileRecord) -> Vec<&'a FileRecord> {
     let Some(task) = view.tasks.get(&erased_file.task_id) else { return Vec::new() };
-    if !view.nodes.get(&erased_file.node_id).is_some_and(keeps_templates) {
+    if !view.nodes.get(&erased_file.node_id).is_some_and(is_too_old_to_erase_templates) {
         return Vec::new();
     }
     secrets::file_records_of_task(view, task)
@@ -216,9 +216,9 @@ fn is_template(view: &ClusterView, file: &FileRecord) -> bool {
 
 /// Whether we can still expect a confirmation that `copy` was erased.
 ///
-/// A copy in a Docker Swarm can be confirmed by the wardroom service that syncs it. A rendered file can be confirmed by
-/// the program that rendered it, as long as that program runs on a node that is up. A runner cannot confirm an erasure
-/// of rendered files. Nothing can confirm any other kind of unconfirmed copy.
+/// For a copy in a Docker Swarm, the confirmation comes from the service that syncs that Swarm. For a file that
+/// `wardroom render` wrote, it comes from that command, as long as it runs on a node that is up and is not a runner.
+/// Nothing can confirm any other kind of unconfirmed copy.
 pub fn can_confirm_erasure(view: &ClusterView, copy: &FileRecord) -> bool {
     if let Some(swarm_copy) = swarm::copy_of(copy) {
         return swarm::sync_service_of(view, swarm_copy).is_some() && !swarm::is_only_on_unreachable_nodes(swarm_copy);

@@ -3,7 +3,7 @@
 use wardroom_api::CONFIG;
 use wardroom_api::v1::{AccessHistory, AccessPeriod, FormerOperator, Secret, Version};
 
-use crate::access::history::{Shares, TimeSpan, could_read};
+use crate::access::history::{SharePeriodsBySecret, TimeSpan, could_read};
 
 /// Why an operator may know a secret value. Having set it is stronger evidence than having had access, so it sorts
 /// first.
@@ -28,7 +28,7 @@ pub struct PastAccess<'a> {
     departures: Vec<&'a FormerOperator>,
     /// Each recorded period of access, with the part of it before the operator's certificate or token expired.
     periods: Vec<(&'a AccessPeriod, TimeSpan)>,
-    shares: Shares<'a>,
+    shares: SharePeriodsBySecret<'a>,
 }
 
 impl<'a> PastAccess<'a> {
@@ -47,7 +47,7 @@ impl<'a> PastAccess<'a> {
         Self {
             departures: former_operators.iter().filter(|former| former.name.eq_ignore_ascii_case(name)).collect(),
             periods: periods.map(|period| (period, TimeSpan::of_period(period, now_ms))).collect(),
-            shares: Shares::from_history(history),
+            shares: SharePeriodsBySecret::from_history(history),
         }
     }
 

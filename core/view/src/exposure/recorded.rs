@@ -51,8 +51,8 @@ impl<'a> LeakedVersion<'a> {
         } else {
             secret.version(number)?
         };
-        // If the user names no version and none is current, the secret was revoked. The leak then covers all versions,
-        // provided that none is left or that they have accounts or keys to withdraw.
+        // A secret without a current version was revoked. If the user names no version of such a secret, the report
+        // covers all versions in two cases: none of them has a value any more, or the secret has accounts or keys.
         let are_all_revoked = !secret.versions.iter().any(Version::has_value);
         let has_current_version = secret.current != 0;
         let covers_all_versions = number == UNSPECIFIED_VERSION

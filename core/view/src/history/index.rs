@@ -44,7 +44,7 @@ pub fn is_routine(record: &AuditRecord) -> bool {
 
 /// The deliveries, reads and erasures of files that one change, such as a rotation, has caused.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct Effects {
+pub struct ReceiptsOfChange {
     /// The sequence numbers of the audit records that report these deliveries, reads and erasures, oldest first.
     pub records: Vec<u64>,
     deliveries: usize,
@@ -52,7 +52,7 @@ pub struct Effects {
     erasures: usize,
 }
 
-impl Effects {
+impl ReceiptsOfChange {
     fn add(&mut self, sequence: u64, kind: ReceiptKind) {
         self.records.push(sequence);
         match kind {
@@ -85,7 +85,7 @@ impl Effects {
 pub struct AuditIndex {
     /// The deliveries, reads and erasures that each change has caused, keyed by the sequence number of the change's
     /// audit record.
-    pub effects: HashMap<u64, Effects>,
+    pub effects: HashMap<u64, ReceiptsOfChange>,
     /// The sequence number of each actor's newest record.
     pub last_record_by_actor: HashMap<String, u64>,
     /// When an operator was last added under each name, or 0 if that is not recorded. A renewal does not count.

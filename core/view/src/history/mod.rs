@@ -330,6 +330,7 @@ pub fn leader_terms(view: &ClusterView) -> Vec<LeaderTerm> {
 /// When the term that began with `election` ended, or `None` if it is still going on.
 fn term_end_ms(view: &ClusterView, election: &Election, next_election: Option<&Election>) -> Option<i64> {
     if let Some(next) = next_election {
+        // `gap_ms` is how long the cluster had no leader before that election.
         return Some(next.at_ms.saturating_sub(i64::try_from(next.gap_ms).unwrap_or(0)));
     }
     if view.leader().is_some() {

@@ -79,7 +79,8 @@ impl KeyChange {
 /// The current and recent changes of keys: an unfinished root rotation first, then the DEK rotations, newest first.
 pub fn key_changes(view: &ClusterView) -> Vec<KeyChange> {
     let mut changes = Vec::new();
-    if view.cluster.as_ref().is_some_and(|cluster| !cluster.retiring.is_empty()) {
+    let has_replaced_root_ca = view.cluster.as_ref().is_some_and(|cluster| !cluster.retiring.is_empty());
+    if has_replaced_root_ca {
         changes.push(root_rotation(view));
     }
     changes.extend(dek_rotations(view));

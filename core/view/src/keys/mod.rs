@@ -166,6 +166,7 @@ fn confirmed_unlock_epoch(view: &ClusterView) -> u32 {
         return unlock_epoch(view);
     }
     let Some(keys) = of_cluster(view) else { return 0 };
+    // The newest key is not confirmed yet, so take the newest of the earlier keys that some manager's disk still needs.
     keys.earlier_epochs.iter().copied().max().unwrap_or(0)
 }
 

@@ -110,6 +110,7 @@ fn find_granted_secret<'a>(view: &'a ClusterView, grant: &Grant) -> Option<&'a S
     view.secret_named(&grant.secret_name)
 }
 
+/// Describes the way of a granted secret to a service: its version, its file name, and the workers that run the tasks.
 fn build_route(view: &ClusterView, service_name: &str, grant: &Grant, change: RouteChange) -> Route {
     // A secret that does not exist yet has no current version, which a route expresses as 0.
     let (secret_name, version) = match find_granted_secret(view, grant) {
@@ -169,7 +170,8 @@ fn services_line(verb: Verb, edits: &[&GrantEdit], task_verb: &str, note: &str, 
     let files = if edits.len() == 1 { "the file" } else { "these files" };
     let existing_services: Vec<&Service> = names.iter().filter_map(|name| view.service_named(name)).collect();
 
-    let text = if existing_services.len() < names.len() {
+    let includes_new_service = existing_services.len() < names.len();
+    let text = if includes_new_service {
         format!("the tasks {task_verb} {files}")
     } else {
         let tasks = existing_services.iter().flat_map(|service| view.tasks_of_service(&service.id));

@@ -24,7 +24,7 @@ pub struct PlannedRevocation {
 }
 
 /// A planned revocation whose secret was found in the view.
-struct Target<'a> {
+struct RevokedVersions<'a> {
     secret: &'a Secret,
     /// The version to revoke, or 0 for all versions.
     version: u32,
@@ -33,31 +33,32 @@ struct Target<'a> {
 /// Removes the steps of the revocations from the plan, and returns lines that summarize them. Steps that are not
 /// summarized stay in the plan, so nothing is hidden. If the view lacks one of the secrets, the plan is left unchanged.
 pub fn condense(plan: &mut Plan, revocations: &[PlannedRevocation], view: &ClusterView) -> Vec<PlanLine> {
-    let mut targets = Vec::new();
+    let mut revoked = Vec::new();
     for revocation in revocations {
         let Some(secret) = view.secrets.get(&revocation.secret_id) else { return Vec::new() };
-        targets.push(Target { secret, version: revocation.version });
+        revoked.push(RevokedVersions { secret, version: revocation.version });
     }
-    if targets.is_empty() {
+    if revoked.is_empty() {
         return Vec::new();
     }
 
     let mut lines = Vec::new();
     // A Docker Swarm destroys nothing and replaces whole tasks, which the steps of its plan already describe.
     if Capabilities::of(view).destroys_revoked_values {
-        if let Some(line) = condense_destroyed_versions(plan, &targets, view) {
+        if let Some(line) = condense_destroyed_versions(plan, &revoked, view) {
             lines.push(line);
         }
-        if let Some(line) = condense_erased_files(plan, &targets, view) {
+        if let Some(line) = condense_erased_files(plan, &revoked, view) {
             lines.push(line);
         }
-        if let Some(line) = condense_affected_services(plan, &targets, view) {
+        if let Some(line) = condense_affected_services(plan, &revoked, view) {
             lines.push(line);
         }
     }
 
+    // A `Cut` step ends a use of the secret: it takes the secret from a service, or disables an account or key.
     for step in plan.steps.extract_if(.., |step| step.action() == PlanAction::Cut) {
-        let disables_credential = targets.iter().any(|target| is_about_credential(&step, target.secret));
+        let disables_credential = revoked.iter().any(|revocation| is_about_credential(&step, revocation.secret));
         let verb = if disables_credential { Verb::Disables } else { Verb::TakesFrom };
         lines.push(PlanLine::new(verb, step.subject, step.detail));
     }
@@ -70,11 +71,15 @@ fn remove_steps(plan: &mut Plan, action: PlanAction, subjects: &BTreeSet<StepSub
 }
 
 /// Removes the steps that destroy versions, and returns one line for them. Returns `None` if the plan has none.
-fn condense_destroyed_versions(plan: &mut Plan, targets: &[Target<'_>], view: &ClusterView) -> Option<PlanLine> {
+fn condense_destroyed_versions(
+    plan: &mut Plan,
+    revoked: &[RevokedVersions<'_>],
+    view: &ClusterView,
+) -> Option<PlanLine> {
     let mut numbers = Vec::new();
-    for target in targets {
-        for version in &target.secret.versions {
-            if version.has_value() && matches_version(target.version, version.number) {
+    for revocation in revoked {
+        for version in &revocation.secret.versions {
+            if version.has_value() && matches_version(revocation.version, version.number) {
                 numbers.push(version.number);
             }
         }
@@ -88,7 +93,7 @@ fn condense_destroyed_versions(plan: &mut Plan, targets: &[Target<'_>], view: &C
         0 | 1 => "on the manager".to_owned(),
         count => format!("on the {count} managers"),
     };
-    let names: Vec<String> = targets.iter().map(|target| target.secret.name.clone()).collect();
+    let names: Vec<String> = revoked.iter().map(|revocation| revocation.secret.name.clone()).collect();
     let versions = format::count(numbers.len(), "version");
     Some(match names.len() {
         1 => PlanLine::new(Verb::Destroys, secrets::version_names(numbers), on_managers),
@@ -99,7 +104,7 @@ fn condense_destroyed_versions(plan: &mut Plan, targets: &[Target<'_>], view: &C
 
 /// Removes the steps that erase files on connected workers, and returns one line for them. Returns `None` if the plan
 /// has none.
-fn condense_erased_files(plan: &mut Plan, targets: &[Target<'_>], view: &ClusterView) -> Option<PlanLine> {
+fn condense_erased_files(plan: &mut Plan, revoked: &[RevokedVersions<'_>], view: &ClusterView) -> Option<PlanLine> {
     // The subject of a step that erases a worker's files is the worker's hostname.
     let connected_hostnames: BTreeSet<&String> = plan.leaves.iter().collect();
     let hostnames: BTreeSet<String> = plan
@@ -112,10 +117,10 @@ fn condense_erased_files(plan: &mut Plan, targets: &[Target<'_>], view: &Cluster
     }
 
     let mut files = 0;
-    for target in targets {
+    for revocation in revoked {
         files += view
-            .file_records_of_secret(&target.secret.id)
-            .filter(|file| secrets::may_be_in_memory(file) && matches_version(target.version, file.version))
+            .file_records_of_secret(&revocation.secret.id)
+            .filter(|file| secrets::may_be_in_memory(file) && matches_version(revocation.version, file.version))
             .filter(|file| hostnames.contains(view.hostname(&file.node_id)))
             .count();
     }
@@ -131,10 +136,14 @@ fn condense_erased_files(plan: &mut Plan, targets: &[Target<'_>], view: &Cluster
 
 /// Removes the plan steps that take the secrets away from services, and returns one line that summarizes them, or
 /// `None` if there are no such steps. Services that sync secrets into a Docker Swarm keep their own steps.
-fn condense_affected_services(plan: &mut Plan, targets: &[Target<'_>], view: &ClusterView) -> Option<PlanLine> {
-    let mut names: BTreeSet<&str> = targets
+fn condense_affected_services(
+    plan: &mut Plan,
+    revoked: &[RevokedVersions<'_>],
+    view: &ClusterView,
+) -> Option<PlanLine> {
+    let mut names: BTreeSet<&str> = revoked
         .iter()
-        .flat_map(|target| view.services_granted(&target.secret.id))
+        .flat_map(|revocation| view.services_granted(&revocation.secret.id))
         .filter(|service| !swarm::is_sync_service(service))
         .map(format::service_name)
         .collect();
@@ -144,7 +153,7 @@ fn condense_affected_services(plan: &mut Plan, targets: &[Target<'_>], view: &Cl
     let removed_subjects: BTreeSet<StepSubject<'_>> = removed_steps.iter().map(StepSubject::of).collect();
     names.retain(|name| removed_subjects.contains(&StepSubject::Service(name)));
 
-    let removes_grants = targets.iter().all(|target| target.version == ALL_VERSIONS);
+    let removes_grants = revoked.iter().all(|revocation| revocation.version == ALL_VERSIONS);
     let text = match names.len() {
         0 => return None,
         1 if removes_grants => "its grant is removed; its programs may fail",

@@ -197,6 +197,7 @@ fn effect_on_tasks(
         return Effect { verb: "get", text: format!("{files} and {signals}{pace}"), may_restart: false };
     }
 
+    // With `on-change=auto`, a task gets the new file, and is replaced if its program does not read it in time.
     let can_replace_tasks = !spec.one_off && spec.executor() != Executor::Files;
     let task_names = if can_replace_tasks { tasks_that_may_restart(view, active_tasks, grants) } else { Vec::new() };
     let restart_note = describe_possible_restarts(&task_names, update_settings.monitor_ms);

@@ -28,7 +28,7 @@ pub struct SummarizedSteps {
 impl SummarizedSteps {
     /// Adds steps without summarizing them. A step that already stands for several objects, and so has `names`, is also
     /// added to `counting_lines`.
-    fn add_each(&mut self, steps: &[&PlanLine]) {
+    fn add_unsummarized(&mut self, steps: &[&PlanLine]) {
         for step in steps.iter().copied().map(with_counting_subject) {
             if !step.names.is_empty() {
                 self.counting_lines.push(step.clone());
@@ -67,10 +67,10 @@ pub fn summarize(steps: &[&PlanLine], exceeds_screen: bool) -> SummarizedSteps {
             ordinary_steps.len() > MAX_LINES_PER_VERB && (exceeds_screen || names.len() > MAX_OBJECTS_PER_VERB);
         // Whole sentences, which have no verb of their own, and blocked steps are always shown in full.
         if is_long && !matches!(group[0].verb, Verb::None | Verb::Blocked) {
-            result.add_each(&warnings);
+            result.add_unsummarized(&warnings);
             result.add_summary(&ordinary_steps, names);
         } else {
-            result.add_each(group);
+            result.add_unsummarized(group);
         }
     }
     result

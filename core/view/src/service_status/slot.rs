@@ -158,7 +158,7 @@ impl ServiceContext<'_> {
     fn slot_state(&self, slot_tasks: &[&Task]) -> SlotState {
         let active_tasks = slot_tasks.iter().copied().filter(|task| format::is_active(task));
         if let Some(task) = active_tasks.max_by_key(|task| creation_order(task)) {
-            return if self.is_current(task) {
+            return if self.has_current_spec(task) {
                 self.active_task_state(task, slot_tasks)
             } else {
                 SlotState::AwaitingTask
@@ -166,7 +166,7 @@ impl ServiceContext<'_> {
         }
 
         let last_task = match slot_tasks.iter().copied().max_by_key(|task| creation_order(task)) {
-            Some(task) if self.is_current(task) => task,
+            Some(task) if self.has_current_spec(task) => task,
             _ => return SlotState::AwaitingTask,
         };
         if self.is_stopping(last_task) {
@@ -189,7 +189,7 @@ impl ServiceContext<'_> {
 
     /// Whether the task has the current spec. While an update is paused, tasks with the earlier spec count as current
     /// too, because nothing is going to replace them.
-    fn is_current(&self, task: &Task) -> bool {
+    fn has_current_spec(&self, task: &Task) -> bool {
         task.generation == self.service.generation || is_update_paused(self.service)
     }
 

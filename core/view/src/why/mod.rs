@@ -153,7 +153,7 @@ struct CheckedGrant<'a> {
     /// The version that the tasks should have.
     version: u32,
     /// The position in [`Why::links`] of the `Grant` step's result for this grant.
-    link_index: usize,
+    grant_link_index: usize,
 }
 
 /// The results of following one secret file to one task, step by step from `Assignment` to `Read`.

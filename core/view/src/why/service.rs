@@ -42,7 +42,7 @@ pub(super) fn check_service(view: &ClusterView, service_id: &str, secret_id: &st
 
     let tasks = tasks_to_check(view, spec, service_id, task_id);
     for grant in grants {
-        let link_index = why.links.len();
+        let grant_link_index = why.links.len();
         why.links.push(grant_link(grant, service_name, secret_name));
         let version_link = check_version(view, secret, grant, service_name);
         let has_version = version_link.result != StepResult::Failed;
@@ -51,7 +51,7 @@ pub(super) fn check_service(view: &ClusterView, service_id: &str, secret_id: &st
             continue;
         }
 
-        let checked = CheckedGrant { grant, version: grants::effective_version(secret, grant), link_index };
+        let checked = CheckedGrant { grant, version: grants::effective_version(secret, grant), grant_link_index };
         why.tasks.extend(tasks.iter().map(|task| task::check_task(view, spec, task, checked)));
         if spec.executor() == v1::Executor::Swarm {
             why.tasks.extend(swarm::check_swarm_services(view, service_name, secret, checked));

@@ -58,7 +58,7 @@ pub(super) fn check_swarm_services(
             task_name: name.to_owned(),
             hostname: DOCKER_SWARM.to_owned(),
             target: checked.grant.target.clone(),
-            grant_link_index: checked.link_index,
+            grant_link_index: checked.grant_link_index,
             links: check_swarm_service(name, &users, checked.version, is_rotating),
         })
         .collect()
@@ -107,7 +107,8 @@ pub(super) fn explain_missing_secret(view: &ClusterView, name: &str, secret: &Se
     let text = format!("Swarm service {name} does not have {secret_name}");
     let link = match sync_spec.grants.iter().find(|grant| grant.secret_id == secret.id) {
         Some(grant) => {
-            let option = if secret_name.starts_with(CONFIG) { "--config-add" } else { "--secret-add" };
+            let is_config = secret_name.starts_with(CONFIG);
+            let option = if is_config { "--config-add" } else { "--secret-add" };
             let command = format!("docker service update {option} {} {name}", grant.target.trim_start_matches('/'));
             let advice = format!("add it to the service's stack file with `external: true`, or run `{command}`");
             Link::failed(Step::Grant, text).with_advice(advice).with_command(command)

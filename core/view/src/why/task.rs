@@ -15,7 +15,7 @@ pub(super) fn check_task(
     task: &v1::Task,
     checked: CheckedGrant<'_>,
 ) -> TaskChain {
-    let CheckedGrant { grant, version, link_index } = checked;
+    let CheckedGrant { grant, version, grant_link_index } = checked;
     let has_program_ended = matches!(task.state(), TaskState::Failed | TaskState::Complete);
     let mut links = if has_program_ended {
         ended_program_links(view, spec, task, grant)
@@ -32,7 +32,7 @@ pub(super) fn check_task(
         task_name: task.name.clone(),
         hostname: hostname.to_owned(),
         target: grant.target.clone(),
-        grant_link_index: link_index,
+        grant_link_index,
         links,
     }
 }
@@ -182,7 +182,7 @@ fn delivery_link(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, fi
                 .with_advice(format!("fix the cause, then try again: {command}"))
                 .with_command(command)
         }
-        FileRecordState::Failed if template_lost_input(view, task, target) => {
+        FileRecordState::Failed if template_uses_removed_file(view, task, target) => {
             Link::failed(Step::Delivery, format!("{host} has erased the file: {message}"))
                 .with_advice(
                     "no new task starts until the missing secret has a value and is granted; the file is then \
@@ -207,7 +207,7 @@ fn delivery_link(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, fi
 }
 
 /// Whether the template at `target` contained the value of a file that the task no longer has.
-fn template_lost_input(view: &ClusterView, task: &v1::Task, target: &str) -> bool {
+fn template_uses_removed_file(view: &ClusterView, task: &v1::Task, target: &str) -> bool {
     secrets::insertions_of_task(view, task)
         .filter_map(v1::FileRecord::insertion)
         .filter(|insertion| insertion.template == target)

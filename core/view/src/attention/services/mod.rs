@@ -100,6 +100,7 @@ fn report_invalid_setting(view: &ClusterView, service: &Service, findings: &mut 
 /// Reports granted secrets whose file a running task lacks, although no rotation is in progress. This happens when the
 /// granted version was revoked.
 fn report_missing_files(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
+    // A Docker Swarm cannot take a file away from a running task.
     if !Capabilities::of(view).changes_files_in_place {
         return;
     }

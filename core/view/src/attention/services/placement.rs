@@ -52,7 +52,8 @@ fn accepts_tasks(node: &Node) -> bool {
     node.runs_tasks && !node.runner && node.state() == NodeState::Ready && node.availability() == Availability::Active
 }
 
-/// Checks the placement of each service that has several replicas and shares a network with another service.
+/// Reports services whose replicas are all on one machine, or cannot all reach another service on their network. Both
+/// happen because a network does not span machines, except on a Docker Swarm.
 pub(in crate::attention) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     let machines: BTreeSet<&str> = view.nodes.values().filter(|node| accepts_tasks(node)).map(machine_id).collect();
     if machines.len() < 2 || Capabilities::of(view).backend == Backend::DockerSwarm {
