@@ -72,7 +72,7 @@ impl Advice {
             completed.push_str(PROGRAM);
             // A hint such as "an admin allows it with ..." is for someone who does not have this user's bundle.
             let is_for_another_user = self.needs_bundle && last_clause(before).contains("an admin");
-            if can_precede_command(before) && !is_for_another_user && self.needs_options(after) {
+            if can_precede_command(before) && !is_for_another_user && self.accepts_cluster_options(after) {
                 completed.push_str(options);
                 completed.push(' ');
             }
@@ -84,7 +84,7 @@ impl Advice {
 
     /// Whether `line`, the text after the program's name, starts with a command that can use the options that selected
     /// the cluster.
-    fn needs_options(&self, line: &str) -> bool {
+    fn accepts_cluster_options(&self, line: &str) -> bool {
         let mut words = line.split(|character: char| !character.is_ascii_alphanumeric() && character != '-');
         let first_word = words.next().unwrap_or_default();
         // A top-level command, such as `status`, has no noun.
@@ -103,7 +103,7 @@ impl Advice {
 /// Whether the word `wardroom` can be the start of a command line if it directly follows `text`.
 fn can_precede_command(text: &str) -> bool {
     let ends_at_word_boundary = text.chars().next_back().is_none_or(|last| " \n`(\"".contains(last));
-    // Errors quote the first line of a bundle, which is a comment that starts with the program's name.
+    // An error may quote the first line of an operator's credentials file (bundle), which starts with `# wardroom`.
     ends_at_word_boundary && !text.ends_with("# ")
 }
 

@@ -53,7 +53,7 @@ pub async fn list_sorted(session: &Session, request: v1::ListRequest) -> Result<
 
 const FILTERS: [&str; 4] = ["id", "name", "node", "desired-state"];
 /// The length of an error in Docker's tables.
-const SHORT_ERROR: usize = 30;
+const TRUNCATED_ERROR_CHARS: usize = 30;
 
 /// The information that a row needs in addition to its task.
 struct TaskContext {
@@ -155,10 +155,10 @@ fn image<'a>(task: &'a v1::Task, run: Option<&'a v1::RunSpec>) -> &'a str {
 fn error_cell(error: &str, no_trunc: bool) -> String {
     if error.is_empty() {
         String::new()
-    } else if no_trunc || error.chars().count() <= SHORT_ERROR {
+    } else if no_trunc || error.chars().count() <= TRUNCATED_ERROR_CHARS {
         format!("\"{error}\"")
     } else {
-        format!("\"{}…\"", error.chars().take(SHORT_ERROR - 1).collect::<String>())
+        format!("\"{}…\"", error.chars().take(TRUNCATED_ERROR_CHARS - 1).collect::<String>())
     }
 }
 

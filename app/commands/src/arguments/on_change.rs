@@ -7,7 +7,8 @@ use super::ValueError;
 /// The signals that are forwarded to the program: HUP, INT, QUIT, USR1, USR2, ALRM, TERM, CONT and WINCH.
 pub const FORWARDED_SIGNALS: [i32; 9] = [1, 2, 3, 10, 12, 14, 15, 18, 28];
 
-/// The number of a forwarded signal, from a name such as `HUP` or `sighup`.
+/// The number of the signal with a name such as `HUP` or `sighup`. Returns `None` unless it is one of the signals that
+/// `wardroom run` passes on to its program.
 fn signal_number(name: &str) -> Option<i32> {
     let name = name.to_ascii_uppercase();
     let short = name.strip_prefix("SIG").unwrap_or(&name);

@@ -28,9 +28,9 @@ use crate::advice::quoted;
 use crate::arguments::Selection;
 use crate::daemon_paths::{DAEMON_SOCKET, DAEMON_STATE, MEMBERSHIP};
 
-const HOST: &str = "WARDROOM_HOST";
-const CONTEXT: &str = "WARDROOM_CONTEXT";
-const BUNDLE: &str = "WARDROOM_BUNDLE";
+const HOST_VARIABLE: &str = "WARDROOM_HOST";
+const CONTEXT_VARIABLE: &str = "WARDROOM_CONTEXT";
+const BUNDLE_VARIABLE: &str = "WARDROOM_BUNDLE";
 
 /// A function that reads an environment variable. Tests pass their own instead of [`environment`].
 pub type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
@@ -227,14 +227,14 @@ impl ClusterEndpoint {
     fn selected(selection: &Selection, env: EnvLookup<'_>) -> Result<Option<Self>, Report> {
         let bundle = match &selection.bundle {
             Some(bundle) => Some(bundle.clone()),
-            None => non_empty(env(BUNDLE)).map(PathBuf::from),
+            None => non_empty(env(BUNDLE_VARIABLE)).map(PathBuf::from),
         };
         if let Some(host) = &selection.host {
             return host_endpoint(host, bundle).map(Some);
         }
 
         // A context has its own bundle, so without `--host`, the option `--bundle` is only useful with `WARDROOM_HOST`.
-        let host_variable = non_empty(env(HOST));
+        let host_variable = non_empty(env(HOST_VARIABLE));
         if selection.bundle.is_some() && host_variable.is_none() {
             return Err(Report::usage("--bundle requires --host").hint("add --host wardroom://HOST:PORT"));
         }
@@ -244,7 +244,7 @@ impl ClusterEndpoint {
         if let Some(host) = host_variable {
             return host_endpoint(&host.to_string_lossy(), bundle).map(Some);
         }
-        if let Some(name) = non_empty(env(CONTEXT)) {
+        if let Some(name) = non_empty(env(CONTEXT_VARIABLE)) {
             return context_endpoint(&name.to_string_lossy(), env);
         }
 

@@ -23,7 +23,7 @@ const ATTEMPT_DELAY: Duration = Duration::from_millis(700);
 ///
 /// It is slightly shorter than the time that an API call waits for a connection. That way the attempts time out first,
 /// and the call's error can say why each manager failed.
-const DEADLINE: Duration = Duration::from_millis(4500);
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(4500);
 
 /// Returns a client that talks to whichever of the managers answers first. It connects on first use. Must be called
 /// within a Tokio runtime.
@@ -74,7 +74,7 @@ async fn connect_to_any(tls: &NodeTls, managers: &[String]) -> Result<BufReader<
     let mut untried_managers = managers.iter();
     let mut attempts = FuturesUnordered::new();
     let mut failures = Vec::new();
-    let deadline = Instant::now() + DEADLINE;
+    let deadline = Instant::now() + CONNECT_TIMEOUT;
     // Each round starts one more attempt, if a manager is left. The loop ends when an attempt succeeds or all have
     // failed.
     loop {
@@ -152,8 +152,8 @@ struct Diagnosis {
     hint: &'static str,
 }
 
-const EXPIRED: &str = "check this machine's clock; if it is correct, ask an administrator to renew the operator";
-const NO_MANAGER: &str = "check that the address is a manager's TLS port";
+const EXPIRED_HINT: &str = "check this machine's clock; if it is correct, ask an administrator to renew the operator";
+const NOT_A_MANAGER_HINT: &str = "check that the address is a manager's TLS port";
 
 /// Describes a failed connection attempt. `not_after_ms` is the expiry date of the operator's certificate.
 fn diagnose(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
@@ -161,7 +161,7 @@ fn diagnose(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
         HandshakeError::OwnExpired => Diagnosis {
             severity: Severity::Validity,
             cause: format!("your certificate expired at {}", time::rfc3339(not_after_ms)),
-            hint: EXPIRED,
+            hint: EXPIRED_HINT,
         },
         // TLS uses the same alert for "expired" and "not valid yet", so we can't tell which the manager means. By this
         // machine's clock the certificate hasn't expired, so one of the two clocks may be wrong.
@@ -198,10 +198,10 @@ fn diagnose(error: &HandshakeError, not_after_ms: i64) -> Diagnosis {
             Diagnosis { severity: Severity::Untrusted, cause, hint }
         }
         HandshakeError::Timeout => {
-            Diagnosis { severity: Severity::Handshake, cause: "timeout".to_owned(), hint: NO_MANAGER }
+            Diagnosis { severity: Severity::Handshake, cause: "timeout".to_owned(), hint: NOT_A_MANAGER_HINT }
         }
         HandshakeError::Protocol(_) => {
-            Diagnosis { severity: Severity::Handshake, cause: error.to_string(), hint: NO_MANAGER }
+            Diagnosis { severity: Severity::Handshake, cause: error.to_string(), hint: NOT_A_MANAGER_HINT }
         }
         HandshakeError::Stream(error) => {
             let cause = match error.kind() {

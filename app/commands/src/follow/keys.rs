@@ -9,7 +9,7 @@ use super::wait::{self, Observation};
 use crate::session::Session;
 use crate::verdict::keys::{KeyProgress, KeyTarget, incomplete_error, key_progress};
 
-const WATCHED: &[Kind] = &[Kind::Cluster, Kind::Node];
+const WATCHED_KINDS: &[Kind] = &[Kind::Cluster, Kind::Node];
 
 /// Waits for the managers to apply a key change, and returns how far each of them got.
 ///
@@ -37,7 +37,7 @@ pub async fn wait(target: KeyTarget, quiet: bool, session: &mut Session) -> KeyP
         }
         previous.clone_from(current);
     };
-    let final_progress = match wait::until_stalled(&client, WATCHED, target.index, observe, on_progress).await {
+    let final_progress = match wait::until_stalled(&client, WATCHED_KINDS, target.index, observe, on_progress).await {
         Ok(completed) => completed,
         Err(view_when_stalled) => key_progress(&view_when_stalled, target),
     };

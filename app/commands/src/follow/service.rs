@@ -14,7 +14,7 @@ use super::wait::{self, LiveView, Observation};
 use crate::session::Session;
 use crate::{time, verdict};
 
-const WATCHED: &[Kind] = &[Kind::Service, Kind::Task, Kind::FileRecord, Kind::Node, Kind::Rotation];
+const WATCHED_KINDS: &[Kind] = &[Kind::Service, Kind::Task, Kind::FileRecord, Kind::Node, Kind::Rotation];
 
 /// A change to a service that the cluster has accepted, but may not have rolled out yet.
 #[derive(Clone, Debug)]
@@ -44,7 +44,7 @@ pub async fn wait(
     session: &mut Session,
 ) -> Result<(), Report> {
     let ServiceWatch { clock, view } = watch;
-    let view = view.get_or_insert_with(|| LiveView::new(&session.client, WATCHED));
+    let view = view.get_or_insert_with(|| LiveView::new(&session.client, WATCHED_KINDS));
     // The clock normally takes its time from the service's latest event. If nothing was changed, that event may be long
     // past, so we start from this machine's time instead.
     let mut local_clock = ClusterClock::starting_at(time::now_ms());

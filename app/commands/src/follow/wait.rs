@@ -89,8 +89,8 @@ pub struct LiveView {
 
 impl LiveView {
     pub fn new(client: &Client, kinds: &[Kind]) -> Self {
-        let with_managers = true;
-        let feed = WatchFeed::new(client.clone(), kinds, with_managers);
+        let with_manager_statuses = true;
+        let feed = WatchFeed::new(client.clone(), kinds, with_manager_statuses);
         Self { feed, view: Box::default(), has_snapshot: false, is_current: false }
     }
 

@@ -7,15 +7,15 @@ use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
 /// The format of one kind of code. "Code" is our collective term for unlock keys, their shares, and join tokens.
-pub struct Code {
+pub struct CodeFormat {
     prefix: &'static [u8],
     /// The number of characters after the prefix.
     body_length: usize,
 }
 
-pub const UNLOCK: &[Code] =
-    &[Code { prefix: b"SWMKEY-1-", body_length: 43 }, Code { prefix: b"SWMSHARE-1-", body_length: 67 }];
-pub const JOIN_TOKEN: &[Code] = &[Code { prefix: b"SWMTKN-1-", body_length: 76 }];
+pub const UNLOCK: &[CodeFormat] =
+    &[CodeFormat { prefix: b"SWMKEY-1-", body_length: 43 }, CodeFormat { prefix: b"SWMSHARE-1-", body_length: 67 }];
+pub const JOIN_TOKEN: &[CodeFormat] = &[CodeFormat { prefix: b"SWMTKN-1-", body_length: 76 }];
 
 #[derive(Default)]
 pub struct Extracted {
@@ -26,7 +26,7 @@ pub struct Extracted {
 
 /// Finds all codes (keys, shares or tokens) of these kinds, in the order in which they appear. Line breaks, spaces and
 /// byte order marks within a code are skipped, because editors and mail programs insert them.
-pub fn find(text: &[u8], kinds: &[Code]) -> Extracted {
+pub fn find(text: &[u8], kinds: &[CodeFormat]) -> Extracted {
     let mut extracted = Extracted::default();
     let mut position = 0;
     while position < text.len() {
@@ -68,7 +68,7 @@ impl Match {
 }
 
 /// Tries to read a code (a key, share or token) of this kind at the start of the text.
-fn match_at_start(text: &[u8], kind: &Code) -> Match {
+fn match_at_start(text: &[u8], kind: &CodeFormat) -> Match {
     if text.first() != kind.prefix.first() {
         return Match::Mismatch;
     }

@@ -21,7 +21,7 @@ use crate::secret_value::{
 };
 use crate::time;
 
-const NO_ARGUMENT: &str =
+const VALUE_AS_ARGUMENT_HINT: &str =
     "check the path; a value cannot be passed as an argument, so use a file, or - for standard input";
 
 /// Reads a secret value from the file or standard input that `source` names, and prints notes about likely mistakes in
@@ -112,7 +112,7 @@ fn read_file(path: &Path, input: &Input) -> Result<(Zeroizing<Vec<u8>>, String),
 fn read_error(origin: &str, error: &io::Error) -> Report {
     match error.kind() {
         io::ErrorKind::NotFound => {
-            Report::failure(format!("open {origin}: no such file or directory")).hint(NO_ARGUMENT)
+            Report::failure(format!("open {origin}: no such file or directory")).hint(VALUE_AS_ARGUMENT_HINT)
         }
         io::ErrorKind::IsADirectory => {
             Report::failure(format!("read {origin}: is a directory")).hint("specify a file that contains the value")
@@ -250,7 +250,7 @@ mod tests {
     fn errors_do_not_repeat_a_word_that_may_be_a_value() {
         let report = read(&source(Path::new("hunter2"), false)).unwrap_err();
         assert!(!report.to_string().contains("hunter2"));
-        assert_eq!(report.hint.as_deref(), Some(NO_ARGUMENT));
+        assert_eq!(report.hint.as_deref(), Some(VALUE_AS_ARGUMENT_HINT));
         let report = read(&source(Path::new("/no/such/file"), false)).unwrap_err();
         assert_eq!(report.message, "open /no/such/file: no such file or directory");
         let directory = tempfile::tempdir().unwrap();

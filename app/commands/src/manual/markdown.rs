@@ -14,10 +14,10 @@ const NO_BREAK: char = '\u{a0}';
 
 // While a page is rendered, styles are encoded in its text as marks, which are characters from Unicode's private use
 // areas. They have no width, and `styled_lines` converts them to `Style` values.
-const CODE: char = '\u{e000}';
-const STRONG: char = '\u{e001}';
+const CODE_MARK: char = '\u{e000}';
+const STRONG_MARK: char = '\u{e001}';
 /// The mark that ends any style.
-const END: char = '\u{e002}';
+const END_MARK: char = '\u{e002}';
 /// The Unicode plane (a private use area) of the marks that start a link. The two low bytes of such a character hold
 /// the link's destination: the index of the page, and the index of the heading.
 const LINK_PLANE: u8 = 0xf;
@@ -34,9 +34,9 @@ pub enum Style {
 /// ordinary character.
 fn style_of_mark(mark: char) -> Option<Style> {
     match mark {
-        CODE => Some(Style::Code),
-        STRONG => Some(Style::Strong),
-        END => Some(Style::Plain),
+        CODE_MARK => Some(Style::Code),
+        STRONG_MARK => Some(Style::Strong),
+        END_MARK => Some(Style::Plain),
         // The mark of a link holds the link's destination in the two low bytes of its code point.
         _ => match u32::from(mark).to_be_bytes() {
             [0, LINK_PLANE, page, heading] => Some(Style::Link(Section { page, heading })),
@@ -106,7 +106,7 @@ impl Renderer {
     /// Surrounds `text` with the characters that start and end a style. For plain text output, returns `text`
     /// unchanged.
     fn with_style(&self, mark: char, text: &str) -> String {
-        if self.styled && !text.is_empty() { format!("{mark}{text}{END}") } else { text.to_owned() }
+        if self.styled && !text.is_empty() { format!("{mark}{text}{END_MARK}") } else { text.to_owned() }
     }
 
     /// Renders a whole page, block by block, and returns its lines.
@@ -116,10 +116,11 @@ impl Renderer {
         while let Some(line) = source.next() {
             if line.starts_with("```") {
                 let code = source.by_ref().take_while(|line| !line.starts_with("```"));
-                output.extend(code.map(|line| format!("    {}", self.with_style(CODE, line)).trim_end().to_owned()));
+                output
+                    .extend(code.map(|line| format!("    {}", self.with_style(CODE_MARK, line)).trim_end().to_owned()));
             } else if line.starts_with('#') {
                 let heading = self.render_inline(line.trim_start_matches('#').trim());
-                output.push(self.with_style(STRONG, &heading));
+                output.push(self.with_style(STRONG_MARK, &heading));
             } else if line.starts_with('|') {
                 let mut rows = vec![split_cells(line)];
                 while let Some(row) = source.next_if(|next| next.starts_with('|')) {
@@ -163,7 +164,7 @@ impl Renderer {
     fn render_code(&self, code: &str) -> String {
         let unbreakable: String = code.chars().map(|letter| if letter == ' ' { NO_BREAK } else { letter }).collect();
         if self.styled {
-            self.with_style(CODE, &unbreakable)
+            self.with_style(CODE_MARK, &unbreakable)
         } else if code.contains(' ') || code.chars().all(char::is_alphabetic) {
             format!("`{unbreakable}`")
         } else {
@@ -177,7 +178,7 @@ impl Renderer {
         for (index, part) in text.split("**").enumerate() {
             let is_bold = index % 2 == 1;
             if is_bold {
-                rendered += &self.with_style(STRONG, part);
+                rendered += &self.with_style(STRONG_MARK, part);
             } else {
                 rendered += part;
             }
@@ -303,7 +304,7 @@ fn wrap(text: &str, max_width: usize) -> Vec<String> {
             line.push(' ');
             line.push_str(word);
         } else if let Some(mark) = active_mark {
-            line.push(END);
+            line.push(END_MARK);
             lines.push(format!("{mark}{word}"));
         } else {
             lines.push(word.to_owned());
@@ -311,7 +312,7 @@ fn wrap(text: &str, max_width: usize) -> Vec<String> {
 
         let last_mark_in_word = word.chars().rfind(|character| style_of_mark(*character).is_some());
         match last_mark_in_word {
-            Some(END) => active_mark = None,
+            Some(END_MARK) => active_mark = None,
             Some(mark) => active_mark = Some(mark),
             None => {}
         }

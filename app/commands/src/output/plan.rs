@@ -166,7 +166,7 @@ impl Plan {
 
     /// Records that the managers have accepted the whole change in a dry run. Their answer is authoritative, so any
     /// reason that the client found for refusing the change is downgraded to a warning.
-    pub fn mark_rehearsed(&mut self) {
+    pub fn mark_accepted_in_dry_run(&mut self) {
         for check in self.effects.checks.iter_mut().filter(|check| check.level() == CheckLevel::Blocked) {
             check.set_level(CheckLevel::Warn);
         }
@@ -174,7 +174,8 @@ impl Plan {
         self.is_checked = true;
     }
 
-    /// Returns a fingerprint of this plan, with which a later run can check that the plan is still the same.
+    /// Returns a fingerprint of this plan, with which a later run can check that the plan is still the same. It has the
+    /// leader's digest of the affected objects, the plan's steps, and the digests of the files that the command read.
     pub fn basis(&self) -> Basis {
         Basis {
             leader: self.effects.basis.clone(),

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-const SYNCED: &str = "these secrets are synced from the source: ";
+const SOURCE_IN_USE_PREFIX: &str = "these secrets are synced from the source: ";
 
 /// Why a plan is refused. `Display` writes the beginning of the error, to which the command may append advice after a
 /// colon or a semicolon. The lists of names are separated by commas.
@@ -23,7 +23,7 @@ impl<'a> PlanRefusal<'a> {
             let (name, _advice) = after_prefix.split_once(" is already in use")?;
             return Some(Self::NameTaken { name });
         }
-        if let Some(secrets) = line.strip_prefix(SYNCED) {
+        if let Some(secrets) = line.strip_prefix(SOURCE_IN_USE_PREFIX) {
             return Some(Self::SourceInUse { secrets: without_advice(secrets) });
         }
         let (name, services) = line.split_once(" is in use by ")?;
@@ -44,7 +44,7 @@ impl fmt::Display for PlanRefusal<'_> {
         match self {
             Self::NameTaken { name } => write!(f, "the name {name} is already in use"),
             Self::InUse { name, services } => write!(f, "{name} is in use by {services}"),
-            Self::SourceInUse { secrets } => write!(f, "{SYNCED}{secrets}"),
+            Self::SourceInUse { secrets } => write!(f, "{SOURCE_IN_USE_PREFIX}{secrets}"),
         }
     }
 }

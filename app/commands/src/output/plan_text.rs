@@ -11,7 +11,7 @@ use super::Plan;
 
 /// With at least this many objects, a text gives their number instead of their names.
 const COUNT_THRESHOLD: usize = 4;
-const UNCHECKED: &str = "not fully checked, so the command may still fail";
+const UNCHECKED_CAVEAT: &str = "not fully checked, so the command may still fail";
 
 /// A plan as the console draws it.
 #[derive(Debug)]
@@ -65,7 +65,7 @@ impl Plan {
     fn format_effects(&self, effects: &v1::Plan, view: &ClusterView, now_ms: i64) -> PlanText {
         let mut text = PlanText::new(effects, self.rotated.as_ref(), view, now_ms);
         if text.level == CheckLevel::Ok && !self.is_checked {
-            let caveat = if self.lacks_value { "the value is checked when the command runs" } else { UNCHECKED };
+            let caveat = if self.lacks_value { "the value is checked when the command runs" } else { UNCHECKED_CAVEAT };
             caveat.clone_into(&mut text.verdict);
         }
         text
@@ -74,12 +74,12 @@ impl Plan {
     /// Returns a note if the plan can run but the managers haven't checked it. `text` is the formatted plan. If its
     /// summary (`verdict`) already has this caveat, no note is needed.
     pub fn unchecked_note(&self, text: &PlanText) -> Option<String> {
-        // These are the conditions under which `format_effects` uses `UNCHECKED` as the verdict.
+        // These are the conditions under which `format_effects` uses `UNCHECKED_CAVEAT` as the verdict.
         let verdict_says_so = text.level == CheckLevel::Ok && !self.lacks_value;
         if self.is_checked || !self.effects.runnable || verdict_says_so {
             return None;
         }
-        Some(format!("this plan is {UNCHECKED}"))
+        Some(format!("this plan is {UNCHECKED_CAVEAT}"))
     }
 
     /// Returns the title. If the plan gives a single secret a new value, appends the new version number, such as
@@ -129,12 +129,14 @@ impl Plan {
         }
         self.revoked.extend(other.revoked);
         self.grants.extend(other.grants);
+        // A remainder says where a revoked value will still exist. In a joined plan, it must also name the secret.
         for mut remainder in other.remains {
             remainder.what = format!("{}: {}", other.name, remainder.what);
             self.remains.push(remainder);
         }
         self.effects.runnable &= other.effects.runnable;
         self.effects.steps.extend(other.effects.steps);
+        // The hosts that get the new value, that erase the old one, and that keep the old one for now.
         self.effects.arrives.extend(other.effects.arrives);
         self.effects.leaves.extend(other.effects.leaves);
         self.effects.stays.extend(other.effects.stays);

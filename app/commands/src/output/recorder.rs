@@ -18,12 +18,13 @@ const PRINTED_BYTES_MAX: usize = 8 * 1024 * 1024;
 pub enum Stage {
     Plan,
     /// Make the change, provided that its plan still matches the one that the user confirmed. The `Basis` is the
-    /// confirmed plan's fingerprint, or `None` if the command has no plan.
+    /// confirmed plan's fingerprint. With `None`, the command runs without that comparison.
     Run(Option<Basis>),
-    /// Make the changes of a command that has several plans, or none.
+    /// Change several objects, as in `secret rm a b`. The list has the fingerprint of the confirmed plan for each
+    /// object. It is empty if the first run produced no plan.
     ///
-    /// All plans are computed again and compared with the confirmed ones before the first change is made. Comparing
-    /// them one by one wouldn't work, because each change can alter the plans that follow it.
+    /// Before the first change, all plans are computed again and must match this list. Comparing each plan just before
+    /// its own change wouldn't work, because changing one object can alter the plan for the next.
     RunAll(Vec<Basis>),
 }
 

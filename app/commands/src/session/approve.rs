@@ -12,7 +12,7 @@ use super::{Calls, Session};
 use crate::output::{Ask, Plan, ReviewedCluster};
 
 /// The kinds of objects that are needed to describe the plan of a rotation.
-const ROTATION_KINDS: &[Kind] =
+const KINDS_FOR_ROTATION_PLAN: &[Kind] =
     &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::FileRecord, Kind::Rotation];
 
 /// The data that a plan needs to work out where a revoked value will still exist: the copies on nodes, the backups and
@@ -72,7 +72,7 @@ impl Session {
                 let mut plan = build_plan.await?;
                 // The managers have accepted the whole change, which overrules any refusal in our own plan.
                 if is_fully_checked {
-                    plan.mark_rehearsed();
+                    plan.mark_accepted_in_dry_run();
                 }
                 plan
             }
@@ -139,17 +139,17 @@ impl Session {
         // Displaying the plan of a rotation requires a view of the cluster. The console, which follows changes itself,
         // already has a view, so we only fetch one for the command line.
         let needs_view = plan.rotated.is_some() && !frontend.follows_changes();
-        let view = if needs_view { self.view(ROTATION_KINDS).await? } else { ClusterView::default() };
+        let view = if needs_view { self.view(KINDS_FOR_ROTATION_PLAN).await? } else { ClusterView::default() };
         frontend.review(plan, &ReviewedCluster { name: self.target.to_string(), view: &view }, &self.output)
     }
 
     /// Like [`Self::view`], but cached while the command only makes plans, so that many plans share one view.
     pub async fn view_for_plan(&self, kinds: &[Kind]) -> Result<Rc<ClusterView>, Report> {
-        let view = match self.plan_view.take() {
+        let view = match self.cached_plan_view.take() {
             Some((cached_kinds, view)) if cached_kinds == kinds && self.only_plans() => view,
             _ => Rc::new(self.view(kinds).await?),
         };
-        self.plan_view.set(Some((kinds.to_vec(), Rc::clone(&view))));
+        self.cached_plan_view.set(Some((kinds.to_vec(), Rc::clone(&view))));
         Ok(view)
     }
 

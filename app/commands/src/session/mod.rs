@@ -54,7 +54,7 @@ pub struct Session {
     /// Whether a call of this command has made a change.
     has_changed: Arc<AtomicBool>,
     /// The view that [`Self::view_for_plan`] has cached, with the kinds of objects that it contains.
-    plan_view: Cell<Option<(Vec<Kind>, Rc<ClusterView>)>>,
+    cached_plan_view: Cell<Option<(Vec<Kind>, Rc<ClusterView>)>>,
     /// Data about where secret values exist, kept by [`Self::cache_evidence`] for reuse in the next plan.
     evidence: Cell<Option<Box<approve::Evidence>>>,
     /// Whether the manager supports dry runs of API calls. `None` until we have asked it.
@@ -77,7 +77,7 @@ impl Session {
             read_only: false,
             explained_prefixes: ExplainedPrefixes::default(),
             has_changed: Arc::default(),
-            plan_view: Cell::default(),
+            cached_plan_view: Cell::default(),
             evidence: Cell::default(),
             supports_dry_run: Cell::default(),
         }

@@ -23,7 +23,7 @@ pub struct DeliveryStatus {
     hosts: BTreeSet<String>,
     /// Whether we only have a Docker Swarm's word for some delivery. Unlike wardroom's workers, a Docker Swarm sends no
     /// receipt that proves what a file contains.
-    has_unproven_delivery: bool,
+    has_delivery_without_receipt: bool,
     /// How many of the `verified` tasks only pass the version on to a Docker Swarm.
     sync_tasks: usize,
     /// If the version is synced into a Docker Swarm, maps each service of that Swarm to the number of its tasks that
@@ -59,7 +59,7 @@ impl DeliveryStatus {
             self.hosts.insert(view.hostname(&file.node_id).to_owned());
         }
         // A Docker Swarm sends no receipts, so its running containers are only assumed to have their files.
-        self.has_unproven_delivery |= file.assumed;
+        self.has_delivery_without_receipt |= file.assumed;
         self.verified.push(copies::location(view, file));
     }
 
@@ -80,7 +80,7 @@ impl DeliveryStatus {
                 Vec::from_iter(self.hosts.clone()).join(", ")
             };
             let tasks = enum_names::count(self.verified.len() - self.sync_tasks, "task");
-            let verb = if self.has_unproven_delivery { "present" } else { "verified" };
+            let verb = if self.has_delivery_without_receipt { "present" } else { "verified" };
             clauses.push(format!("{verb} in {tasks} on {hosts}"));
         }
         match &self.swarm_services {

@@ -40,7 +40,7 @@ pub struct Revocation<'a> {
 /// Facts about a revoked value that we have to look up in the audit log. The cluster's state can't tell us, because it
 /// forgets a copy of a value once that copy is erased or written off.
 #[derive(Default)]
-pub struct History {
+pub struct FactsFromAuditLog {
     /// The number of copies that an admin has written off, which means that the cluster stopped waiting for them
     /// although their erasure was never confirmed.
     pub written_off: usize,
@@ -80,7 +80,7 @@ impl<'a> Revocation<'a> {
 
     /// Searches the audit log for copies of the value that an admin has given up on (written off), and for deliveries
     /// of the value to a Docker Swarm.
-    pub fn history(&self, inputs: &VerdictInputs<'_>) -> History {
+    pub fn history(&self, inputs: &VerdictInputs<'_>) -> FactsFromAuditLog {
         // Audit records identify a secret by name. Records from before this secret was created are about an earlier
         // secret with the same name, so we skip them.
         let since_ms = match inputs.view.secrets.get(self.secret_id) {
@@ -93,7 +93,7 @@ impl<'a> Revocation<'a> {
         let events = records.filter(|record| filter.matches(record, |_| None)).filter_map(AuditRecord::event);
 
         let all_versions = self.version == ALL_VERSIONS;
-        let mut history = History::default();
+        let mut history = FactsFromAuditLog::default();
         for event in events {
             match event {
                 Event::WrittenOff { versions, .. } if all_versions || versions.includes(self.name, self.version) => {
@@ -161,7 +161,7 @@ impl<'a> Revocation<'a> {
     /// is gone, as with a Docker Swarm.
     pub fn erased_text(&self, inputs: &VerdictInputs<'_>) -> String {
         let reference = self.reference();
-        let History { written_off, was_in_swarm } = self.history(inputs);
+        let FactsFromAuditLog { written_off, was_in_swarm } = self.history(inputs);
         if !Capabilities::of(inputs.view).destroys_revoked_values {
             let command = if self.version == ALL_VERSIONS { "wardroom secret rm" } else { "wardroom secret prune" };
             let exception = if written_off == 0 { "" } else { ", except those that were written off" };

@@ -323,6 +323,7 @@ fn progress_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
 /// Describes the cause of a rollback, and how many tasks still have the new version.
 fn rollback_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     let cause = format::with_hostnames(view, rotations::failure_cause(rotation));
+    // `verified` counts the tasks whose worker has confirmed the new version's file.
     let tasks_with_new_version = rotations::task_counts(rotation).verified;
     format!("{cause}; {} left", format::count(tasks_with_new_version, "task"))
 }
