@@ -104,6 +104,8 @@ impl Theme {
         }
     }
 
+    /// Returns the tone's colour, or `None` for the terminal's default. Each tone has a palette index for a dark
+    /// background, one for a light background, and possibly a fallback for terminals with 16 colours.
     fn colour(self, tone: Tone) -> Option<Color> {
         // Yellow is hard to read on a light background.
         let yellow = if self.colours == Colours::LightBasic { Color::Magenta } else { Color::Yellow };
@@ -137,6 +139,7 @@ impl Theme {
     /// Returns the style of a tinted background. The 256-colour palette has no subtle dark colours, so a dark terminal
     /// without RGB gets coloured text on grey instead. A terminal with fewer colours gets no tint.
     pub fn tint(self, tint: Tint) -> Style {
+        const DARK_GREY: Color = Color::Indexed(235);
         let (tone, dark_rgb, light_rgb, light_index) = match tint {
             Tint::Accent => (Tone::Accent, 0x0017_424a, 0x00cd_eeee, 195),
             Tint::Good => (Tone::Good, 0x0020_402a, 0x00d5_f0da, 194),
@@ -145,7 +148,7 @@ impl Theme {
         };
         match self.colours {
             Colours::Dark if self.has_rgb => Style::new().bg(Color::from_u32(dark_rgb)),
-            Colours::Dark => self.style(tone).bg(Color::Indexed(235)),
+            Colours::Dark => self.style(tone).bg(DARK_GREY),
             Colours::Light if self.has_rgb => Style::new().bg(Color::from_u32(light_rgb)),
             Colours::Light => Style::new().bg(Color::Indexed(light_index)),
             _ => Style::new(),

@@ -81,6 +81,7 @@ impl Key {
         if let Some(code) = special_key_code(name) {
             return Some(key(code));
         }
+        // `Key` has no flag for alt. With a special key, such as an arrow, alt counts as ctrl.
         if let Some(("ctrl" | "alt", base)) = name.split_once('-')
             && let Some(code) = special_key_code(base)
         {
@@ -136,8 +137,12 @@ fn single_character(text: &str) -> Option<char> {
 /// does not start with a sequence.
 fn split_escape_sequence(text: &str) -> Option<(&str, &str)> {
     let length = match text.chars().next()? {
-        // A control sequence (CSI) ends with a character from `@` to `~`.
-        '[' => text[1..].find(|character: char| matches!(character, '@'..='~'))? + 2,
+        // A control sequence (CSI) is the `[`, any parameters, and one final character from `@` to `~`.
+        '[' => {
+            let parameters_length = text[1..].find(|character: char| matches!(character, '@'..='~'))?;
+            parameters_length + 2
+        }
+        // Some terminals send a special key as `O` and one letter, such as `OA` for the up arrow.
         'O' => 2,
         // An operating system command (OSC) ends with BEL or ESC `\`. Its end may not have arrived yet.
         ']' => match text.find(['\x07', '\\']) {
@@ -157,7 +162,7 @@ fn key_for_character(character: char) -> Key {
         '\r' | '\n' => key(Code::Enter),
         '\t' => key(Code::Tab),
         '\x08' | '\x7f' => key(Code::Backspace),
-        // The control characters 1 to 26 are ctrl-a to ctrl-z.
+        // The control characters 1 to 26 are ctrl-a to ctrl-z. Setting the bits 0x60 gives the lower-case letter.
         '\x01'..='\x1a' => ctrl(char::from_u32(u32::from(character) | 0x60).unwrap_or(character)),
         _ => char_key(character),
     }

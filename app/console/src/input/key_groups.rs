@@ -92,7 +92,8 @@ impl KeyGrouper {
         self.deadline
     }
 
-    /// Removes and returns the collected keys.
+    /// Removes and returns the collected keys. A lone key that came right after the previous group also counts as
+    /// rapid, because it may be the end of the same paste.
     pub fn take(&mut self) -> Option<Keys> {
         let keys = std::mem::take(&mut self.keys);
         self.key_changes = 0;

@@ -88,11 +88,12 @@ fn one_line(text: &str) -> impl Iterator<Item = char> {
 /// Converts a key to input for the text widget. `None` for keys that the widget must not handle.
 fn to_widget_input(key: Key) -> Option<Input> {
     let code = match key.code {
-        // Of the widget's shortcuts, only ctrl-a, ctrl-d, ctrl-e and ctrl-k are allowed.
+        // Of the widget's shortcuts, allow only ctrl-a and ctrl-e (go to the start or end), ctrl-d (delete a
+        // character) and ctrl-k (delete to the end).
         Code::Char(letter) if key.ctrl && !"adek".contains(letter) => return None,
         Code::Char(character) if character.is_control() => return None,
         Code::Char(character) => Pressed::Char(character),
-        // With alt, the widget erases a word.
+        // The widget erases a word on alt-backspace, which `Key` represents with its `ctrl` flag.
         Code::Backspace => return Some(Input { key: Pressed::Backspace, alt: key.ctrl, ..Input::default() }),
         Code::Delete => Pressed::Delete,
         Code::Left => Pressed::Left,

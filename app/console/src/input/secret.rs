@@ -78,6 +78,7 @@ impl SecretInput {
 
     /// Appends pasted text, or fails without a change. Terminals send line ends as CR; they are converted back to LF.
     pub fn paste(&mut self, text: &str) -> Result<(), SecretInputError> {
+        // This character stands for pasted bytes that were not text, and are lost. The value would be corrupted.
         if text.contains(char::REPLACEMENT_CHARACTER) {
             return Err(SecretInputError::NotText);
         }

@@ -67,6 +67,7 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
         Action::UsedBy | Action::WhoCanRead => row.secret.is_some(),
         Action::NextTab | Action::PreviousTab => model.screen().list_tabs(view).len() > 1,
         Action::Plan | Action::Undo => !model.staged.is_empty(),
+        // The keys that start a demo or a lesson are offered only while the user's own cluster is still empty.
         Action::Start(_) => model.is_first_visit(),
         Action::ShowUnlockKey => keys::is_autolock_on(view) || Capabilities::of(view).always_has_unlock_key,
         Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder | Action::Columns => {
@@ -123,7 +124,7 @@ fn bar_label(model: &Model, context: Context, is_typing: bool, binding: &'static
     let special_label = match context {
         Context::List(list) => list_label(model, list, binding),
         Context::Operation => model.operation.as_ref().and_then(|page| operation_label(page, action, is_typing)),
-        Context::Prompt => prompt_label(model, binding),
+        Context::Prompt => prompt_label(model, action),
         Context::Reveal => reveal_label(model, action),
         Context::Text => text_page_label(model, action),
         Context::Columns | Context::Menu | Context::Lock => None,
@@ -136,7 +137,7 @@ fn bar_label(model: &Model, context: Context, is_typing: bool, binding: &'static
 }
 
 /// Returns a special key bar label for a list's key, such as `resume` while a rotation is paused. `None` means that the
-/// binding's usual label applies.
+/// binding's usual label applies. A special label is shown even if the binding is normally only in the menu.
 fn list_label(model: &Model, list: ListId, binding: &Binding) -> Option<&'static str> {
     match binding.action {
         // On the Keys screen, autolock and lock are only in the menu, where users would not think to look. So the menu
@@ -201,14 +202,14 @@ fn needs_more_input(state: &OperationPage) -> bool {
 }
 
 /// Returns the label of a key in a prompt, if the kind of prompt changes it. `None` means the usual label.
-fn prompt_label(model: &Model, binding: &Binding) -> Option<&'static str> {
+fn prompt_label(model: &Model, action: Action) -> Option<&'static str> {
     let search_label = match &model.overlay {
         Some(Overlay::Filter(ListId::Logs, _) | Overlay::Page(_)) => Some("find"),
         Some(Overlay::Filter(..)) => Some("keep the filter"),
         _ => None,
     };
-    match binding.action {
-        Action::Accept => Some(search_label.unwrap_or(binding.label)),
+    match action {
+        Action::Accept => search_label,
         // A search or a filter has no completion.
         Action::Next if search_label.is_some() => Some(NO_LABEL),
         _ => None,

@@ -20,12 +20,13 @@ pub(super) fn is_allowed(model: &Model, binding: &Binding) -> bool {
     if myself.role() == OperatorRole::Admin {
         return true;
     }
-    let team_rule = match callers(model, binding.action) {
-        None => return true,
-        Some(Callers::Viewers(rule)) => rule,
-        Some(Callers::Operators(rule)) if myself.role() == OperatorRole::Operator => rule,
+    // An action that makes no restricted call is open to everyone.
+    let Some(allowed_callers) = callers(model, binding.action) else { return true };
+    let team_rule = match allowed_callers {
+        Callers::Viewers(rule) => rule,
+        Callers::Operators(rule) if myself.role() == OperatorRole::Operator => rule,
         // The call needs a higher role than the user has, or is not meant for people.
-        Some(_) => return false,
+        _ => return false,
     };
 
     let Some(team) = access::team_of(&model.cluster, myself) else { return true };

@@ -175,11 +175,12 @@ fn read_check(words: &mut Words<'_>, values: Values) -> Result<(Check, bool), Co
         return Err(ConditionError::new(operator_offset, Cause::OrderedText { operator: operator.to_owned() }));
     }
 
-    let expected = parse_value(&fact, &value, values).map_err(|cause| ConditionError::new(value_offset, cause))?;
-    Ok((Check { fact, compare, expected, value_at_start: None }, is_last))
+    let parsed_value = parse_value(&fact, &value, values).map_err(|cause| ConditionError::new(value_offset, cause))?;
+    Ok((Check { fact, compare, expected: parsed_value, value_at_start: None }, is_last))
 }
 
-/// Parses the value that a fact is compared with. Returns `None` for the keyword `start`.
+/// Parses the value that a fact is compared with. Returns `None` for the keyword `start`, which stands for the fact's
+/// value at the start of the lesson. `values` says whether to accept a text that the fact can never have.
 fn parse_value(fact: &Fact, text: &str, values: Values) -> Result<Option<Value>, Cause> {
     if text == START {
         return Ok(None);

@@ -183,6 +183,7 @@ impl SampleService {
     /// prints a line for each new value, and fails if a file is missing. SIGHUP makes it read at once. The files are in
     /// `/run/secrets` if the task has its own mount namespace, and otherwise in `WARDROOM_SECRETS_DIR`.
     fn script(&self) -> String {
+        // Each grant ends with `target=FILE`.
         let targets: Vec<&str> = self.grants.iter().filter_map(|grant| grant.rsplit('=').next()).collect();
         [
             "dir=\"${WARDROOM_SECRETS_DIR:-/run/secrets}\"; trap : HUP; while :; do now=;",

@@ -6,6 +6,7 @@ use wardroom_commands::output::{Created, CreatedKind};
 /// Returns the key of the created object's row. `None` if the view does not contain the object yet.
 pub fn row_key(created: &Created, view: &ClusterView) -> Option<String> {
     let name = &created.name;
+    // Configs and sources are stored as secrets whose names have the prefix `CONFIG` or `SOURCE`.
     let key = match created.kind {
         CreatedKind::Secret => &view.secret_named(name)?.id,
         CreatedKind::Config => &view.secret_named(&format!("{CONFIG}{name}"))?.id,

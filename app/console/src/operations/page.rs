@@ -150,7 +150,7 @@ impl Page {
 
     /// Like [`Self::with_value`], but for a passphrase that we cannot check in advance, such as that of a backup. If
     /// the command fails, the user is asked to type it again.
-    pub fn with_unchecked_value(self, value: FieldRef<Hidden>) -> Self {
+    pub fn with_existing_passphrase(self, value: FieldRef<Hidden>) -> Self {
         Self { value: Some(value), retype_value_on_failure: true, ..self }
     }
 

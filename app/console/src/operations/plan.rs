@@ -40,13 +40,17 @@ impl CombinedPlan {
             plans.extend(transcript.plans);
         }
 
+        // A plan's basis lets the confirmed run check that the plan still holds. With several plans, that check
+        // ignores the leader's digest, which changes whenever a task of any of the objects is replaced.
         let stage_after_confirmation = match plans.as_slice() {
             [plan] => Stage::Run(Some(plan.basis())),
             _ => Stage::RunAll(plans.iter().map(Plan::basis).map(Basis::without_leader).collect()),
         };
 
         let has_plans = !plans.is_empty();
-        let mut plan = Plan::joined(plans, operation.command.noun).unwrap_or_else(|| Plan::new(title, "run it", ""));
+        let no_name_to_confirm = "";
+        let mut plan = Plan::joined(plans, operation.command.noun)
+            .unwrap_or_else(|| Plan::new(title, "run it", no_name_to_confirm));
         // The dry run does not get the secret value from the form, so the plan could not check it.
         if operation.reads_input {
             plan.lacks_value = true;

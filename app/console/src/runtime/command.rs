@@ -39,7 +39,7 @@ pub async fn run(
     let _ = std::thread::Builder::new().stack_size(STACK_BYTES).spawn(move || {
         if let Ok(runtime) = tokio::runtime::Builder::new_current_thread().enable_all().build() {
             // Sending fails only if the console has been closed in the meantime.
-            let _ = sender.send(runtime.block_on(run_confirmed(job, &client, target, on_progress)));
+            let _ = sender.send(runtime.block_on(check_and_run(job, &client, target, on_progress)));
         }
     });
     receiver.await.unwrap_or_else(|_dropped| {
@@ -51,12 +51,13 @@ pub async fn run(
 
 /// Runs the job. If the user has confirmed a change to several objects, we first compute all their plans again. If any
 /// plan differs from what the user saw, nothing is changed.
-async fn run_confirmed(
+async fn check_and_run(
     job: Job,
     client: &Client,
     target: ClusterEndpoint,
     on_progress: impl Fn(&str) + Clone + 'static,
 ) -> Vec<Transcript> {
+    // Each plan records the files that were read for it, so that a later change to one of them is noticed.
     files_read::start_recording();
     if let Stage::RunAll(confirmed_bases) = &job.stage {
         let planning_job = Job { requests: job.requests.clone(), input: job.input.clone(), stage: Stage::Plan };

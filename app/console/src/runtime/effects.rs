@@ -146,6 +146,7 @@ async fn make_call(client: &Client, call: Call) -> Result<Response, CallError> {
         Call::GetLock => client.call(GetLockRequest {}).await.map(Response::Lock),
         Call::Unlock(message) => client.with_own_connection().call(message).await.map(Response::Lock),
         Call::ProbeDemo => {
+            // The request names no node, so it changes nothing. The kind of error tells whether this is a demo.
             let request = FaultRequest { node: String::new(), fault: Fault::Start.into() };
             client.call(request).await.map(|_| Response::Supported)
         }

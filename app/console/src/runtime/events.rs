@@ -100,6 +100,8 @@ fn convert_mouse(event: MouseEvent) -> Option<Mouse> {
 }
 
 /// Converts a key event to the console's own representation. `None` for key releases and unsupported alt combinations.
+///
+/// For left, right and backspace, the result's `ctrl` flag means "by a whole word", and alt sets it.
 fn convert_key(event: KeyEvent) -> Option<Key> {
     if event.kind == KeyEventKind::Release {
         return None;

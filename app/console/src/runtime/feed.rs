@@ -12,6 +12,7 @@ use crate::msg::Msg;
 /// the task retries after a pause, or at once when `reconnect` is notified.
 pub fn start(client: Client, sender: mpsc::Sender<Msg>, reconnect: Arc<Notify>) -> JoinHandle<()> {
     tokio::spawn(async move {
+        // If there are many secrets, the snapshot only summarizes them. The console then fetches them in pages.
         let mut feed = WatchFeed::everything(client).with_summary();
         loop {
             tokio::select! {

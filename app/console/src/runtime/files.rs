@@ -45,7 +45,8 @@ async fn read_regular_file(path: &str) -> Result<Confidential, ReadFileError> {
     }
 
     let file = tokio::fs::File::open(path).await.map_err(io_error)?;
-    // Allocate the full capacity at once, because growing would leave copies of the value behind.
+    // Allocate the full capacity at once, because growing would leave copies of the value behind. The spare byte keeps
+    // the buffer from ever being full, which could also make it grow.
     let mut bytes = Vec::with_capacity(FILE_MAX + 1);
     let limit = u64::try_from(FILE_MAX).unwrap_or(u64::MAX);
     let result = file.take(limit).read_to_end(&mut bytes).await;

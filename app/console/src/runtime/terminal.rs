@@ -117,6 +117,7 @@ impl<W: Write> Screen for TerminalScreen<W> {
     }
 
     fn draw(&mut self, model: &Model) -> io::Result<Geometry> {
+        // Hold back the output until the frame is complete, so that the terminal receives it in one piece.
         self.delay_flush.store(true, Ordering::Relaxed);
         let result = self.render_frame(model);
         self.delay_flush.store(false, Ordering::Relaxed);
@@ -160,14 +161,15 @@ impl<W: Write> Screen for TerminalScreen<W> {
         self.invalidate()
     }
 
-    /// crossterm reads 1,024 bytes each time the terminal wakes it, so the rest of a longer paste would wait for the
-    /// next key. Setting the terminal's attributes, even unchanged, wakes its readers again.
     fn has_unread_input(&mut self) -> bool {
         let terminal = rustix::stdio::stdin();
         let has_unread_bytes = rustix::io::ioctl_fionread(terminal).is_ok_and(|bytes| bytes > 0);
         if !has_unread_bytes {
             return false;
         }
+        // crossterm reads 1,024 bytes each time the terminal wakes it, so the rest of a longer paste would wait for the
+        // next key. Setting the terminal's attributes, even unchanged, wakes its readers again. If that fails, report
+        // no input, so that the caller does not wait for it.
         let Ok(attributes) = tcgetattr(terminal) else { return false };
         tcsetattr(terminal, OptionalActions::Now, &attributes).is_ok()
     }

@@ -96,6 +96,7 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::NextRefused => select_next_refused_call(model),
         Action::ShowToken => reveal::open(model, RevealKind::Token(selection::token_role(model))),
         Action::ShowUnlockKey => reveal::open(model, RevealKind::UnlockKey),
+        // This binding rotates whichever encryption key is selected, and the unlock key only by default.
         Action::Change(OperationId::RotateUnlockKey) => open_key_rotation(model),
         Action::Change(id) => operation::open_selected(model, id),
         Action::Mark => toggle_mark(model, list),
@@ -207,7 +208,8 @@ fn toggle_mark(model: &mut Model, id: ListId) {
     let has_folds = !list.prefixes.is_empty();
     let selected_key = list.selected.as_deref().unwrap_or_default();
 
-    if list.prefixes.contains_key(selected_key) {
+    let is_fold_selected = list.prefixes.contains_key(selected_key);
+    if is_fold_selected {
         let secret_ids = prefixes::secret_ids_in_fold(model, selected_key).cloned().collect();
         model.list_mut(id).toggle_marks(secret_ids);
     } else {
@@ -410,7 +412,9 @@ fn open_selected_row(model: &mut Model) {
         list.shows_older_rows = !list.shows_older_rows;
         return model.request_rebuild(Rebuild::Rows);
     }
-    if list.folds.contains_key(&key) || list.prefixes.contains_key(&key) {
+    let is_group_of_records = list.folds.contains_key(&key);
+    let is_group_of_secrets = list.prefixes.contains_key(&key);
+    if is_group_of_records || is_group_of_secrets {
         let was_open = list.open_folds.remove(&key);
         if !was_open {
             list.open_folds.insert(key);

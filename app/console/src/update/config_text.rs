@@ -36,9 +36,10 @@ pub fn sync(model: &mut Model) {
 
     let id = config.id.clone();
     // Do not request a config that this operator cannot read: merely browsing must not add refusals to the audit log.
-    let is_forbidden = model
-        .current_operator()
-        .is_some_and(|myself| OperatorAccess::new(&model.cluster, myself).reason_for(config).is_none());
+    let is_forbidden = model.current_operator().is_some_and(|myself| {
+        let reason_for_access = OperatorAccess::new(&model.cluster, myself).reason_for(config);
+        reason_for_access.is_none()
+    });
     // `data` is `None` until the response arrives.
     let (request_id, data) = if is_forbidden {
         (model.new_request_id(), Some(Err("your team does not own this config".to_owned())))

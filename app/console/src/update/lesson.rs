@@ -278,6 +278,7 @@ fn reset_commands(view: &ClusterView) -> Vec<CommandLine> {
         }
     }
 
+    // Spectators of a shared demo sign in as `WATCHER`, so that operator stays.
     let operators = view.operators.values().filter(|operator| operator.name != WATCHER);
     let removals: [(&[&str], Vec<&str>); 5] = [
         (&["service", "rm"], view.services.keys().map(String::as_str).collect()),
@@ -338,6 +339,7 @@ pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<u6
             }
             Err(error) => {
                 lesson_state.stage = LessonStage::Failed(error.to_string());
+                // The lesson has not started, so no change counts as earlier than it.
                 lesson_state.start_index = 0;
             }
         }
@@ -472,9 +474,8 @@ fn former_action(model: &Model, key: Key) -> Option<Action> {
         Context::List(list) => keymap::legacy::action(list, key),
         Context::Menu => {
             let offers = keymap::menu(model);
-            keymap::legacy::menu_entry(keymap::movement_list(model), key, |action| {
-                offers.iter().any(|offer| offer.binding.action == action)
-            })
+            let is_offered = |action| offers.iter().any(|offer| offer.binding.action == action);
+            keymap::legacy::menu_entry(keymap::movement_list(model), key, is_offered)
         }
         _ => None,
     }

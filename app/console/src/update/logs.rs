@@ -131,8 +131,10 @@ fn logs_request(subject: &Subject, start: Start) -> LogsRequest {
         }
         Subject::Screen(ScreenId::Logs { task: Some(task), .. }) => task.clone(),
         Subject::Screen(ScreenId::Logs { service, .. }) => service.clone(),
+        // Only the Logs screen is ever a subject.
         Subject::Screen(_) => String::new(),
     };
+    // `ends` asks for an extra line after the last one of each ended task, which says how it ended.
     let request = LogsRequest { references: vec![reference], follow: true, ends: true, ..Default::default() };
     match start {
         Start::Tail => LogsRequest { tail: Some(TAIL_LINES), ..request },
@@ -163,6 +165,7 @@ pub fn append(model: &mut Model, request_id: RequestId, lines: Vec<LogLine>) {
         && logs.request_id == request_id
     {
         logs.append(lines);
+        // This flag has the rows rebuilt for a later frame, so that many batches of lines share one rebuild.
         model.cluster_changed = true;
         model.request_frame(Dirty::Background);
     }

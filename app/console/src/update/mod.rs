@@ -88,6 +88,7 @@ fn dispatch(model: &mut Model, msg: Msg) {
             }
         }
         Msg::Paste(text) => {
+            // If the text contains the end-of-paste marker, the rest of it follows as keys, which must not act.
             model.drop_keys_until_ms = model.now_ms.saturating_add(PASTE_WINDOW_MS);
             handle_paste(model, text);
         }
@@ -106,6 +107,7 @@ fn dispatch(model: &mut Model, msg: Msg) {
         }
         Msg::Feed(event) => {
             feed::apply(model, *event);
+            // For a page with many objects, this check is too slow to run on each event. It then runs on confirmation.
             if model.operation.as_ref().is_some_and(|state| state.page.subjects.len() <= SUBJECTS_FOLLOWED_MAX) {
                 operation::reload_if_subject_changed(model);
             }
@@ -133,6 +135,7 @@ fn tick(model: &mut Model) {
     model.refresh_states();
     model.refresh_progress();
     lesson::tick(model);
+    // The rows show ages, so they need a rebuild just as if the cluster had changed.
     model.cluster_changed = true;
     model.request_frame(Dirty::Background);
 }
@@ -161,6 +164,7 @@ fn handle_key(model: &mut Model, key: Key) {
         rebuild_rows(model);
     }
 
+    // Quitting takes ctrl-c twice in a row, so any key in between cancels the first press.
     let was_quit_armed = std::mem::take(&mut model.quit_armed);
     if let Some(action) = keymap::fixed_action(key) {
         return perform_global_action(model, action, was_quit_armed);

@@ -37,6 +37,7 @@ pub fn handle(model: &mut Model, event: Mouse) {
             }
         }
         (Mouse::Click(position), Context::List(_)) => {
+            // The click is on the bar of main screens, on one of the tabs within the current screen, or on a list.
             if let Some(index) = screens::tab_at(model.terminal.width, position) {
                 navigation::show_main_screen(model, index);
             } else if let Some((_, screen)) = model.tab_areas.iter().find(|(area, _)| area.contains(position)) {

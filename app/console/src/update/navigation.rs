@@ -16,6 +16,7 @@ pub fn show(model: &mut Model, screen: ScreenId) {
     }
     if *model.screen() != screen {
         model.history.visit(screen);
+        // The first time stays with this visit in the history. The second hides the messages that were shown until now.
         model.history.current_mut().opened_ms = model.now_ms;
         model.opened_ms = model.now_ms;
         model.request_rebuild(Rebuild::Rows);
@@ -184,7 +185,8 @@ pub fn step_focus(model: &mut Model, step: isize) {
 pub fn select_created(model: &mut Model) {
     let Some(created) = &model.created else { return };
     let Some(key) = row_key(created, &model.cluster) else { return };
-    let key = if matches!(created.kind, CreatedKind::Team | CreatedKind::Stack) { group_key(&key) } else { key };
+    let is_group_heading = matches!(created.kind, CreatedKind::Team | CreatedKind::Stack);
+    let key = if is_group_heading { group_key(&key) } else { key };
     let lists: &[ListId] = match created.kind {
         CreatedKind::Secret => &[ListId::Secrets, ListId::Memory],
         CreatedKind::Config => &[ListId::Configs],

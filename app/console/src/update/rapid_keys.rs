@@ -63,6 +63,7 @@ fn is_paste(model: &Model, text: &[Key]) -> bool {
     if !text.iter().any(is_text_except_tab) {
         return false;
     }
+    // A slow connection delivers a paste in chunks, so text that closely follows a paste is more of it.
     if recent_paste(model).is_some() {
         return true;
     }
@@ -78,6 +79,7 @@ fn is_paste(model: &Model, text: &[Key]) -> bool {
         Context::List(_) if opens_input_line(model, first_line) => !may_be_typed(later_lines),
         // The name that confirms a change counts as typed, however long it is, unless more text follows its `enter`.
         Context::Operation if continues_name(model, first_line) => !later_lines.is_empty(),
+        // In a text field, any text after an `enter` means a paste of several lines, however short they are.
         Context::Operation if keymap::takes_text(model) && !later_lines.is_empty() => true,
         _ => !may_be_typed(text),
     }

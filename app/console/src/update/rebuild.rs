@@ -19,7 +19,8 @@ pub fn rebuild_rows(model: &mut Model) {
     }
 }
 
-/// Rebuilds the cache and all lists of the current screen.
+/// Rebuilds the cache and all lists of the current screen. If the cluster has changed, first updates the problems, the
+/// check of the audit log's hash chain, and the recorded activity.
 fn rebuild_screen(model: &mut Model) {
     if std::mem::take(&mut model.cluster_changed) {
         model.problems = summarize(visible_findings_with_index(&model.cluster, &model.states, model.now_ms));
@@ -53,8 +54,8 @@ fn rebuild_list(model: &mut Model, id: ListId, follows_default_row: bool) {
     let list = model.history.current_mut().lists.remove(&id).unwrap_or_default();
     let was_at_top = list.position().is_none_or(|position| position == 0);
     let selects_default_row = list.selected.is_none() || follows_default_row;
-    // `usize::MAX` means that there is no limit on the number of rows.
-    let mut list = filtering::rebuild_list(model, id, list, usize::MAX);
+    let no_row_limit = usize::MAX;
+    let mut list = filtering::rebuild_list(model, id, list, no_row_limit);
 
     if selects_default_row && let Some(default_key) = (description.initial_row)(model) {
         list.select(&default_key);
@@ -67,7 +68,8 @@ fn rebuild_list(model: &mut Model, id: ListId, follows_default_row: bool) {
     }
     // Keep the newest log line selected, unless the user has paused scrolling.
     if id == ListId::Logs && model.logs.as_ref().is_some_and(|logs| !logs.is_held()) {
-        list.select_at(usize::MAX);
+        let last_row = usize::MAX;
+        list.select_at(last_row);
     }
     model.history.current_mut().lists.insert(id, list);
 }

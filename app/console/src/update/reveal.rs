@@ -78,6 +78,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
             model.overlay = None;
             model.show_message(Level::Good, "the unlock key is confirmed: all managers will switch to it");
         }
+        // This page makes no call that has another kind of response, so there is no message for that case.
         Ok(_) => reveal.hide(""),
         Err(error) => reveal.hide(&feed::error_with_hint(&error)),
     }

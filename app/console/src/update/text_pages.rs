@@ -51,6 +51,7 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
         Some(Action::Back) => model.overlay = None,
         Some(Action::Filter) => {
             page.search_input = Some(LineInput::default());
+            // The search starts at `top`, which must be the first line that is really visible.
             page.top = page.top.min(page.max_top());
         }
         _ => scroll(page, action, width),
@@ -234,7 +235,8 @@ pub fn show_details(model: &mut Model) {
     }
     if model.focused_list() == ListId::Configs {
         let title = selection::name(model).unwrap_or_default();
-        let lines = lists::secrets::secret::config_lines(model, usize::MAX);
+        let no_line_limit = usize::MAX;
+        let lines = lists::secrets::secret::config_lines(model, no_line_limit);
         return show_page(model, title, lines);
     }
     if let Some(details) = selection::details(model).map(Details::expanded) {

@@ -71,6 +71,7 @@ pub fn page(view: &ClusterView, selected: Option<&Node>) -> Page {
     Page::new(form, move |form| {
         let fault = match fault_fields.iter().find(|field| field.is_visible(form)) {
             Some(field) => *field.chosen(form),
+            // No node is chosen, so the command stays incomplete.
             None => "",
         };
         fault_line(fault, node.chosen_if_any(form))

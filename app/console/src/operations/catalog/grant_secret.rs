@@ -20,7 +20,7 @@ const ON_ROTATION: [(OnChange, &str); 4] = [
     (OnChange::Signal, "send a signal"),
 ];
 
-const DEFAULT_MODE: u32 = 0o444;
+pub const DEFAULT_MODE: u32 = 0o444;
 /// The value of [`Grant::pinned`] for a grant that follows the secret's current version.
 const NOT_PINNED: u32 = 0;
 

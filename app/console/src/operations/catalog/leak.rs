@@ -14,6 +14,7 @@ pub fn find_page() -> Page {
 
 /// Builds the page that writes the report of a leak to a new file.
 pub fn report_page(leak: &Exposure) -> Page {
+    // Several versions can have the leaked value, as after a rollback. The oldest one stands for them.
     let version = leak.versions[0];
     let mut form = Form::default();
     let default_file = format!("leak-{}-v{version}.md", leak.secret_name.replace('/', "-"));

@@ -107,7 +107,10 @@ pub fn step_down_page(view: &ClusterView, selected: Option<&Node>) -> Page {
 
     let mut form = Form::default();
     let next = form.add(choice("Next leader", options).choose(&preselected));
-    Page::new(form, move |form| args(["swarm", "step-down", next.chosen(form).as_deref().unwrap_or_default()]))
+    Page::new(form, move |form| match next.chosen(form) {
+        Some(manager) => args(["swarm", "step-down", manager]),
+        None => args(["swarm", "step-down"]),
+    })
 }
 
 pub fn remove_page(nodes: &Targets<'_, Node>) -> Page {

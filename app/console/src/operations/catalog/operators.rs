@@ -56,6 +56,7 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
         {
             line.extend(option_args("--team", team.chosen(form)));
         }
+        // The text of an invisible field is empty, so its option is left out.
         line.extend(option_args("--unix-user", user.text(form)));
         line.extend(option_args("--out", file.text(form)));
         line.extend(option_args("--expiry", expiry.text(form)));
@@ -78,6 +79,7 @@ fn person_role_field(operator: &Operator) -> NewField<Choice<OperatorRole>> {
 /// Builds the page that issues a new certificate for a person, or a new token for a runner.
 pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
     let name = operator.name.clone();
+    // An operator who signs in as a Unix user has neither a certificate nor a token.
     if !operator.unix_user.is_empty() {
         return Err(PageError::NothingToRenew(name));
     }
@@ -177,7 +179,8 @@ pub fn assign_node_page(view: &ClusterView, team: &Team) -> Result<Page, PageErr
     let mut options = Vec::new();
     for node in view.nodes.values() {
         let is_worker = node.role() == Role::Worker && !node.runner && !node.has_left();
-        if is_worker && !node.labels.contains_key(NODE_LABEL) {
+        let has_team = node.labels.contains_key(NODE_LABEL);
+        if is_worker && !has_team {
             let text = format!("{} ({})", node.hostname, node.availability().label());
             options.push((node_reference(node).to_owned(), text));
         }

@@ -60,6 +60,7 @@ impl PolicyFields {
         let is_automatic =
             automatic_rotation_text(secret).map(|text| form.add(switch("Automatic", secret.schedule.is_some(), text)));
         let hours = proposed_line("Hours", &secret.rotate_hours).hint("such as 02:00-05:00; empty: any");
+        // The hours restrict when a due rotation may start, so they are offered only if one will become due.
         let has_due_date = secret.due_at_ms > 0;
         let hours = if has_due_date { Some(form.add(hours)) } else { None };
         let keep = form.add(number("Keep", secret.keep_versions).hint("old versions to keep for rollback"));

@@ -80,10 +80,8 @@ impl ValueFields {
             ValueSource::AtSource => {
                 args(["--from", &format!("{}:{}", self.store.chosen(form), self.store_path.text(form))])
             }
-            ValueSource::File => {
-                let trim = if self.trim.is_on(form) { "--trim" } else { "" };
-                args([trim, self.path.text(form)])
-            }
+            ValueSource::File if self.trim.is_on(form) => args(["--trim", self.path.text(form)]),
+            ValueSource::File => args([self.path.text(form)]),
         }
     }
 }
@@ -101,6 +99,7 @@ struct AgeFields {
 }
 
 impl AgeFields {
+    /// Adds one field for the maximum age for each origin of a value. The choices in `value` decide which is visible.
     fn add(form: &mut Form, value: &ValueFields, view: &ClusterView) -> Self {
         let mut issuing_sources = Vec::new();
         let mut storing_sources = Vec::new();
@@ -219,8 +218,8 @@ pub enum OldValue {
 /// old one. Otherwise it defaults to a random value, or to the value of the secret's source.
 pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value: OldValue) -> Page {
     let mut form = Form::default();
-    // If the secret follows a source, there is nothing to choose: the form only names the source, and has no fields
-    // for a value.
+    // The first secret decides the form for all of them. If it follows a source, there is nothing to choose: the form
+    // only names the source, and has no fields for a value.
     let value_fields = if let Some(follow) = follow_settings(secrets.first()) {
         form.add(choice(SOURCE_LABEL, [((), format!("the current value of {}", follow.from))]));
         None
@@ -269,6 +268,7 @@ fn add_erase_switches(
     if old_value == OldValue::Erased {
         return vec![form.add(switched_on)];
     }
+    // If a person has entered the old value, the cluster may hold the only copy, so by default it is kept.
     if !secrets_with_value.into_iter().all(is_replaceable) {
         return vec![form.add(switched_off)];
     }

@@ -44,6 +44,7 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let kind = form.add(choice("Kind", KINDS).choose(&preselected_kind));
     let address = line("Address", old_address).hint("https://HOST:PORT; for a database, HOST:PORT");
     let address = form.add(address.only_with_any(&kind, &WITH_ADDRESS));
+    // An `exec` source stores the name of its program as its address.
     let program = line("Program", old_address).required().hint("a file in the managers' hooks directory");
     let program = form.add(program.only_with(&kind, &"exec"));
     let region = form.add(line("Region", "").hint("empty: this machine's AWS region").only_with_any(&kind, &AWS));
@@ -60,6 +61,7 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let page = Page::new(form, move |form| {
         let kind = *kind.chosen(form);
         let mut line = args(["source", "add", name.text(form), kind, if replaces { "--replace" } else { "" }]);
+        // The text of an invisible field is empty, so its option is left out.
         line.extend(option_args("--endpoint", address.text(form)));
         line.extend(option_args("--program", program.text(form)));
         line.extend(option_args("--region", region.text(form)));

@@ -49,6 +49,7 @@ pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         ["secret", "rotate", "--erase-old", name] | ["secret", "rotate", name, "--erase-old"] => {
             secrets::rotate_page(view, &Targets::one(find_secret(selected, name)?), OldValue::Erased)
         }
+        // As with the key for revoking, the page offers no choice of versions while rows are marked.
         ["secret", "revoke", name] if selected.marked.is_some() => {
             revoke::all_versions_page(view, &Targets::one(find_secret(selected, name)?.name.as_str()))
         }

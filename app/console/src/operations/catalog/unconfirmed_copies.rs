@@ -18,6 +18,8 @@ pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Pa
         return Err(PageError::NoUnconfirmedCopy { secret: name.to_owned() });
     }
 
+    // With several secrets, only the machines of the first are offered individually. A machine whose hostname is not
+    // known cannot be named in `--node`, so only "all" covers it.
     let mut machines = vec![(None, "all")];
     for hostname in hosts_to_write_off(view, names.first()) {
         if !hostname.is_empty() {

@@ -23,7 +23,8 @@ impl Search {
         &self.matched
     }
 
-    /// Adds a letter to the search, and returns the index of the option that matches best.
+    /// Adds a letter to the search, and returns the index of the option that matches best. Once no option matches, this
+    /// returns `None` and only counts the letters, because they may be a secret value typed into the wrong field.
     pub fn push(&mut self, letter: char, options: &[String]) -> Option<usize> {
         let extended = format!("{}{}", self.matched, letter.to_lowercase());
         if !self.has_failed()

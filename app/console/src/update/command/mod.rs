@@ -113,6 +113,7 @@ fn has_form(model: &Model, args: &[&str]) -> bool {
 /// Runs a line: a command of the console, the name of a screen or an object, or a wardroom command. If the line is not
 /// valid, only shows why.
 pub fn run(model: &mut Model, line: &str) {
+    // Hide the messages that were shown before this command.
     model.opened_ms = model.now_ms;
     let Some(mut owned_args) = shlex::split(line) else {
         return model.show_message(Level::Warn, "the command has an unclosed quote");
@@ -306,7 +307,7 @@ fn expand_shorthand(implied_noun: Option<&str>, typed_args: &[String]) -> Vec<St
     {
         args = ["node", "update", "--availability", "drain", node].map(str::to_owned).to_vec();
     }
-    if let [_, verb, name, count] = args.as_slice()
+    if let [_noun, verb, name, count] = args.as_slice()
         && verb == "scale"
         && !name.contains('=')
     {

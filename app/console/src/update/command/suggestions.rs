@@ -175,6 +175,7 @@ fn suggestions_for_empty_line(model: &Model) -> Vec<Suggestion> {
     let mut suggestions = Vec::new();
 
     for tab in tabs::all_list_tabs() {
+        // A digit opens one main screen. The views of the audit log all count as that log's main screen.
         let has_digit = TABS[tab.screen.tab()].screen == tab.screen || matches!(tab.screen, ScreenId::Audit(_));
         if !has_digit && tab.screen.exists_on(&model.cluster) {
             suggestions.push(Suggestion { line: tab.name.to_lowercase(), help: "screen".to_owned() });

@@ -18,6 +18,7 @@ const NO_DEADLINE: i64 = i64::MAX;
 /// to a separate, hidden view instead. Returns false if the event changed nothing.
 pub fn apply(model: &mut Model, message: WatchMessage) -> bool {
     if model.lagging.is_none() && is_older_snapshot(&model.cluster, &message) {
+        // A snapshot does not include the status of the managers, so carry that over.
         let view = ClusterView {
             managers: model.cluster.managers.clone(),
             unreachable_managers: model.cluster.unreachable_managers.clone(),
@@ -27,6 +28,7 @@ pub fn apply(model: &mut Model, message: WatchMessage) -> bool {
     }
     let Some(lagging) = &mut model.lagging else { return model.apply(message) };
 
+    // The timeout starts with the first message of each connection.
     if lagging.until_ms == NO_DEADLINE {
         lagging.until_ms = model.now_ms.saturating_add(TIMEOUT_MS);
     }

@@ -61,7 +61,7 @@ fn on_message(model: &mut Model, message: WatchMessage) {
         return;
     }
     let affects_rows = may_affect_rows(model, &message);
-    secret_pages::observe(model, &message);
+    secret_pages::update_loading(model, &message);
     let has_changed = catch_up::apply(model, message);
     if !has_changed {
         return;
@@ -70,7 +70,7 @@ fn on_message(model: &mut Model, message: WatchMessage) {
     mark_live(model);
     report_leader_change(model);
     if !model.staged.is_empty() {
-        grants::drop_outdated_marks(model);
+        grants::drop_outdated_edits(model);
     }
     model.refresh_progress();
     model.cluster_changed |= affects_rows;

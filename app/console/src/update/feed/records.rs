@@ -22,6 +22,7 @@ pub fn sync(model: &mut Model) {
         while model.cluster.audit.len() > STREAMED_KEPT {
             model.cluster.audit.pop_first();
         }
+        // The older records that were fetched would no longer connect to those that remain.
         model.older_records = OlderRecords::NotRead;
     }
 
@@ -33,6 +34,7 @@ pub fn sync(model: &mut Model) {
             model.older_records = OlderRecords::NotRead;
         }
         OlderRecords::NotRead if is_needed && model.link == Link::Live && !model.has_all_records() => {
+            // Ask also for operators' changes from before the newest records, and for an answer even without a leader.
             let request =
                 ListRequest { kind: Kind::Audit.into(), earlier_changes: true, stale: true, ..Default::default() };
             model.older_records = OlderRecords::Reading(model.call(Call::List(request)));
@@ -50,8 +52,8 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     model.older_records = match response {
         Ok(Response::Listed(listing)) => {
             let records = listing.objects.into_iter().filter_map(AuditRecord::from_object).collect();
-            let first_of_stream = model.cluster.audit.values().next();
-            OlderRecords::Read(ReadRecords::new(records, first_of_stream))
+            let oldest_streamed_record = model.cluster.audit.values().next();
+            OlderRecords::Read(ReadRecords::new(records, oldest_streamed_record))
         }
         Ok(_) => OlderRecords::NotRead,
         Err(error) => OlderRecords::Failed(error_with_hint(&error)),

@@ -18,7 +18,7 @@ const PAGE_SIZE: u32 = 1_000;
 ///
 /// During the loading, this also records which secrets get removed. A page that is already on its way may still contain
 /// them, and must not bring them back.
-pub fn observe(model: &mut Model, message: &WatchMessage) {
+pub fn update_loading(model: &mut Model, message: &WatchMessage) {
     match &message.body {
         Some(watch_message::Body::Snapshot(snapshot)) => {
             if snapshot.left_out.as_ref().is_some_and(|left_out| left_out.all > 0) {
@@ -47,6 +47,7 @@ pub fn observe(model: &mut Model, message: &WatchMessage) {
 pub fn request_next_page(model: &mut Model) {
     let Some(unread) = &model.unread_secrets else { return };
     let after = unread.after.clone();
+    // With `stale`, the connected manager answers from its own replica, even if there is no leader.
     let request = ListRequest { kind: Kind::Secret.into(), stale: true, limit: PAGE_SIZE, after, ..Default::default() };
     let request_id = model.call(Call::List(request));
     if let Some(unread) = &mut model.unread_secrets {
@@ -82,6 +83,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     unread.after = page.next;
 
     let added_ids = add_missing_secrets(model, &unread, page.objects);
+    // The list of secrets has been left empty since the snapshot. Fill it now that its first rows are known.
     if is_first_page {
         model.order_secrets();
     }
@@ -105,6 +107,7 @@ fn add_missing_secrets(model: &mut Model, unread: &UnreadSecrets, secrets: Vec<O
     let mut changes = Vec::new();
     for secret in secrets {
         let Some(key) = secret.key() else { continue };
+        // A source is stored as a secret, but the view keeps sources in a map of their own.
         let is_in_view = model.cluster.secrets.contains_key(&key.id) || model.cluster.sources.contains_key(&key.id);
         if !is_in_view && !unread.removed.contains(&key.id) {
             added_ids.push(key.id);

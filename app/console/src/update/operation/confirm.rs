@@ -111,6 +111,7 @@ fn focus_missing_input(state: &mut OperationPage) {
         // The field for the name comes after all fields of the form.
         state.page.form.focus = state.page.form.position_after_fields();
     } else if state.operation.is_ok() && state.page.passphrase_problem().is_some() {
+        // The rest of the form is valid. This wipes the passphrase and moves the focus to its first field.
         state.page.form.reset_hidden_fields();
     }
 }

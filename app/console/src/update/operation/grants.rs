@@ -27,7 +27,7 @@ fn default_grant(model: &Model, pair: &GrantCell) -> Grant {
         secret_id: pair.secret_id.clone(),
         target: name.clone(),
         secret_name: name,
-        mode: 0o444,
+        mode: grant_secret::DEFAULT_MODE,
         ..Grant::default()
     }
 }
@@ -49,7 +49,8 @@ fn stage_opposite(model: &mut Model, pair: GrantCell) {
 }
 
 /// Toggles the selected cell of the grant matrix, and does the same for the other listed services. If the selected
-/// service lacks the secret, this affects all that lack it. If it has the secret, this affects all that have it.
+/// service lacks the secret, this affects all that lack it. If it has the secret, this affects all that have it. If
+/// the selected cell already has a staged edit, the edits of those cells are taken back instead.
 pub fn toggle_column(model: &mut Model) {
     let Some(selected) = selected_pair(model) else { return };
     let Some(services) = model.list(ListId::Matrix) else { return };
@@ -85,7 +86,7 @@ pub fn open_plan(model: &mut Model) {
 
 /// Drops the user's unapplied edits in the grant matrix that have become pointless, and says so in a message. That
 /// happens if someone else has made the same change, or has removed the service or the secret.
-pub fn drop_outdated_marks(model: &mut Model) {
+pub fn drop_outdated_edits(model: &mut Model) {
     let mut staged = std::mem::take(&mut model.staged);
     let previous_count = staged.len();
     staged.retain(|pair, edit| is_still_applicable(model, pair, edit));

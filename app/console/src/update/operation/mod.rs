@@ -130,6 +130,7 @@ fn handle_form_key(model: &mut Model, action: Option<Action>, key: Key) {
     match action {
         Some(Action::Accept) => focus::advance(state),
         Some(Action::Next) => {
+            // The down arrow has this action too, but only tab completes a path.
             let has_completed_path = key.code == Code::Tab && paths::complete(state);
             if !has_completed_path {
                 state.page.form.focus_next();
@@ -205,6 +206,7 @@ fn copy_command_lines(model: &mut Model) {
     if !state.has_command_line() {
         return show_warning(model, "there is no single equivalent command");
     }
+    // Add the options that select this cluster, such as `--context prod`.
     let lines = model.options.advice.add_options(&state.page.shell_commands().join("\n"));
     model.show_message(Level::Info, "the command was sent to the terminal's clipboard, if it has one");
     model.effects.push(Effect::Copy(lines));

@@ -61,7 +61,8 @@ pub fn refresh(model: &mut Model) {
     paths::request_lookup(model);
 }
 
-/// Converts the form to an operation again, marks the plan as outdated, and requests a new one.
+/// Converts the form to an operation again, marks the plan as outdated, and requests a new one. This also scrolls the
+/// plan to its top, and clears the output of a failed attempt.
 pub fn replan(model: &mut Model) {
     let Some(mut state) = model.operation.take() else { return };
     state.operation = to_operation(model, &state.page);

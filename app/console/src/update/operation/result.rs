@@ -173,6 +173,7 @@ fn show_result(model: &mut Model, operation: &Operation, mut transcripts: Vec<Tr
 /// progress. If there is just one change and it is already complete, a message may be enough.
 fn report_changes(model: &mut Model, changes: Vec<Outcome>, notes: &[Note]) {
     if let Some(Outcome::Created(created, _)) = changes.first() {
+        // The new object's row is selected as soon as it appears in the view.
         model.created = Some(created.clone());
     }
     match (changes.as_slice(), notes) {

@@ -57,6 +57,7 @@ pub fn add_page() -> Page {
         if address.is_visible(form) {
             line.extend(option_args("--url-file", "-"));
         }
+        // The text of an invisible field is empty, so its option is left out.
         line.extend(option_args("--program", program.text(form)));
         line.extend(option_args("--key-file", key.text(form)));
         line.extend(option_args("--ca-file", ca.text(form)));

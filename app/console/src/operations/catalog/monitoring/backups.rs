@@ -100,7 +100,7 @@ pub fn verify_page(view: &ClusterView, backup: Option<&BackupRecord>, is_read_on
     let passphrase = fields.passphrase;
     let record_flag = if backup.is_some() && !is_read_only { "--record" } else { "" };
     let page = Page::new(form, move |form| [args(["backup", "verify", record_flag]), fields.to_args(form)].concat());
-    page.titled("Verify a backup").with_verb("verify it").with_unchecked_value(passphrase)
+    page.titled("Verify a backup").with_verb("verify it").with_existing_passphrase(passphrase)
 }
 
 pub fn export_page(view: &ClusterView, backup: Option<&BackupRecord>) -> Page {
@@ -111,5 +111,5 @@ pub fn export_page(view: &ClusterView, backup: Option<&BackupRecord>) -> Page {
     let page = Page::new(form, move |form| {
         [args(["backup", "export"]), fields.to_args(form), args([dir.text(form)])].concat()
     });
-    page.titled("Export the values of a backup").with_unchecked_value(passphrase)
+    page.titled("Export the values of a backup").with_existing_passphrase(passphrase)
 }
