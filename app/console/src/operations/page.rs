@@ -54,8 +54,6 @@ pub struct Page {
     pub console_change: Option<ConsoleChange>,
     /// If `None`, the help text of the command is the title.
     title: Option<String>,
-    /// The part of `title` that comes from the cluster or the user, such as a secret's name. Empty if there is none.
-    name_in_title: String,
     /// The hidden field whose content the command reads as its input.
     value: Option<FieldRef<Hidden>>,
     /// Whether a failure of the command probably means that the hidden input is wrong and must be typed again.
@@ -90,7 +88,6 @@ impl Page {
             form,
             console_change: None,
             title: None,
-            name_in_title: String::new(),
             value: None,
             retype_value_on_failure: false,
             passphrase: None,
@@ -136,11 +133,6 @@ impl Page {
 
     pub fn titled(self, title: impl Into<String>) -> Self {
         Self { title: Some(title.into()), ..self }
-    }
-
-    /// Records that the title already contains `name`, so that [`Self::title`] does not repeat it.
-    pub fn naming(self, name: &str) -> Self {
-        Self { name_in_title: name.to_owned(), ..self }
     }
 
     /// Sets the hidden field whose content the command reads as its input.
@@ -253,15 +245,16 @@ impl Page {
         if field.is_visible(&self.form) { Some(field) } else { None }
     }
 
-    /// Returns the title to show while there is no plan. A page for a single object includes that object's name.
+    /// Returns the title to show while there is no plan. If the page applies to a single object, its name is appended,
+    /// unless the title already contains it.
     pub fn title(&self) -> String {
         let title = match &self.title {
             Some(title) => title.as_str(),
-            // All command lines of a page run the same command, so the first one will do.
+            // The default is the help text of the command for the page's first object.
             None => command_title(&(self.compose)(&self.form, 0)),
         };
         match self.subjects.as_slice() {
-            [subject] if !self.name_in_title.contains(subject.name()) => format!("{title}: {}", subject.name()),
+            [subject] if !title.contains(subject.name()) => format!("{title}: {}", subject.name()),
             _ => title.to_owned(),
         }
     }

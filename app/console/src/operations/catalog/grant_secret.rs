@@ -163,15 +163,15 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
         line.extend(args(["--secret-add", &file.to_option_value(form, secret, pinned), service]));
         line
     });
-    Ok(with_title(page, secret, service))
+    Ok(page.titled(page_title(secret, service)))
 }
 
-/// Sets the title of the grant page. `secret` and `service` are the preselected names, or empty if there is none.
-fn with_title(page: Page, secret: &str, service: &str) -> Page {
+/// Returns the title of the grant page. `secret` and `service` are the preselected names, or empty if there is none.
+fn page_title(secret: &str, service: &str) -> String {
     match (secret, service) {
-        ("", "") => page.titled("Grant a secret to a service"),
-        ("", service) => page.titled(format!("Grant a secret to {service}")).naming(service),
-        (secret, _) => page.titled(format!("Grant {secret} to a service")).naming(secret),
+        ("", "") => "Grant a secret to a service".to_owned(),
+        ("", service) => format!("Grant a secret to {service}"),
+        (secret, _) => format!("Grant {secret} to a service"),
     }
 }
 

@@ -118,7 +118,7 @@ pub fn renew_page(operator: &Operator, now_ms: i64) -> Result<Page, PageError> {
         }
         line
     });
-    Ok(page.titled(title).naming(&operator.name))
+    Ok(page.titled(title))
 }
 
 /// Builds the page that changes an operator's role and team. A certificate contains the role, so changing the role of
@@ -164,7 +164,7 @@ pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page
         line.extend(if team.is_empty() { args(["--no-team"]) } else { args(["--team", team]) });
         line
     });
-    page.titled(title).naming(&operator.name).requiring_change()
+    page.titled(title).requiring_change()
 }
 
 /// Returns a file name for a person's renewed credentials, such as `ada-20270301-120000.bundle`. The timestamp avoids a
@@ -194,7 +194,7 @@ pub fn assign_node_page(view: &ClusterView, team: &Team) -> Result<Page, PageErr
     let node = form.add(choice("Worker", options));
     let label = format!("{NODE_LABEL}={}", team.name);
     let page = Page::new(form, move |form| args(["node", "update", "--label-add", &label, node.chosen(form)]));
-    Ok(page.titled(format!("Assign a drained worker to team {}", team.name)).naming(&team.name))
+    Ok(page.titled(format!("Assign a drained worker to team {}", team.name)))
 }
 
 /// Returns the options for who joins the team: each operator who is neither an admin nor a member already, and finally
@@ -237,7 +237,7 @@ pub fn member_page(view: &ClusterView, team: &Team) -> Page {
         line.extend(option_args("--out", file.text(form)));
         line
     });
-    page.titled(format!("New member of team {}", team.name)).naming(&team.name)
+    page.titled(format!("New member of team {}", team.name))
 }
 
 fn patterns_field(patterns: &[String]) -> NewField<Words> {
@@ -273,5 +273,5 @@ pub fn edit_team_page(team: &Team) -> Page {
         }
         line
     });
-    page.titled(format!("Patterns of team {}", team.name)).naming(&team.name).requiring_change()
+    page.titled(format!("Patterns of team {}", team.name)).requiring_change()
 }

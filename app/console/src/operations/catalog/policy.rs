@@ -124,7 +124,7 @@ pub fn page(view: &ClusterView, secret: &Secret) -> Page {
     let quoted_labels: Vec<_> = old_labels.iter().map(|label| wardroom_commands::advice::quoted(label)).collect();
     let labels = form.add(word_list("Labels", &quoted_labels.join(" ")).hint("such as tier=1 app=shop"));
 
-    let name = secret.name.clone();
+    let title = format!("Edit {}", secret.name);
     let page = Page::new(form, move |form| {
         let mut line = args(["secret", "update"]);
         if let Some(policy) = &policy {
@@ -143,5 +143,5 @@ pub fn page(view: &ClusterView, secret: &Secret) -> Page {
         line.push(secret.name.clone());
         line
     });
-    page.titled(format!("Edit {name}")).naming(&name).requiring_change()
+    page.titled(title).requiring_change()
 }

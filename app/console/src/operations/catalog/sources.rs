@@ -95,5 +95,5 @@ pub fn import_page(source: &str) -> Page {
         line.extend(option_args("--prefix", prefix.text(form)));
         line
     });
-    page.titled(format!("Import from {source}")).naming(source).with_slow_plan()
+    page.titled(format!("Import from {source}")).with_slow_plan()
 }

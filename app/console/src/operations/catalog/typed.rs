@@ -17,11 +17,9 @@ use crate::operations::{Origin, Subject};
 /// Builds the page for a typed command. If the command has no form, the page shows the line itself for correction.
 pub fn page(typed_args: &[String], selected: &Selected<'_>) -> Result<Page, PageError> {
     let line: Vec<&str> = typed_args.iter().map(String::as_str).collect();
-    let mut page = if let Some(page) = form(&line, selected)? {
-        page
-    } else {
-        let typed_text = typed_args.join(" ");
-        Page::from_typed_command(&shlex::try_join(line).unwrap_or_default()).titled(&typed_text).naming(&typed_text)
+    let mut page = match form(&line, selected)? {
+        Some(page) => page,
+        None => Page::from_typed_command(&shlex::try_join(line).unwrap_or_default()).titled(typed_args.join(" ")),
     };
     page.origin = Some(Origin::Typed(typed_args.to_vec()));
     page.subjects = Subject::from_command_line(typed_args, selected.view);

@@ -98,16 +98,13 @@ pub fn edit_page(receiver: &Receiver) -> Page {
         line.extend(option_args("--heartbeat", heartbeat.text(form)));
         line
     });
-    page.titled(format!("Edit receiver {}", receiver.name))
-        .naming(&receiver.name)
-        .with_value(address)
-        .requiring_change()
+    page.titled(format!("Edit receiver {}", receiver.name)).with_value(address).requiring_change()
 }
 
 /// Builds the page that removes the selected alert receiver, or the selected forwarder of the audit log.
 pub fn remove_page(selected: &Selected<'_>) -> Result<Page, PageError> {
     if let Some(Receiver { name, .. }) = selected.receiver {
-        return Ok(Page::from_line(args(["alert", "rm", name])).titled(format!("Remove receiver {name}")).naming(name));
+        return Ok(Page::from_line(args(["alert", "rm", name])).titled(format!("Remove receiver {name}")));
     }
     let forwarder = selected.forwarder.ok_or(PageError::NoReceiverSelected)?;
     Ok(Page::from_line(args(["alert", "update", "--forwarder-gone", &forwarder.name])))
@@ -140,7 +137,7 @@ pub fn mute_page(name: &str) -> Page {
     let page = Page::new(form, move |form| {
         args(["alert", "mute", &owned_name, "--until", until.text(form), "--reason", reason.text(form)])
     });
-    page.titled(format!("Mute {name}")).naming(name)
+    page.titled(format!("Mute {name}"))
 }
 
 pub fn settings_page(view: &ClusterView) -> Page {
