@@ -191,7 +191,10 @@ impl DirectoryHooks {
     async fn with_source_timeout<T>(&self, call: impl Future<Output = Result<T, SourceError>>) -> io::Result<T> {
         match tokio::time::timeout(self.timeout, call).await {
             Ok(result) => Ok(result?),
-            Err(_elapsed) => Err(self.timeout_error("")),
+            Err(_elapsed) => {
+                let message_suffix = "";
+                Err(self.timeout_error(message_suffix))
+            }
         }
     }
 
@@ -248,6 +251,7 @@ impl Hooks for DirectoryHooks {
         wardroom_sources::account_in(&source, path.trim_end_matches(TRIM_SUFFIX), value)
     }
 
+    /// Returns the SQL that performs `step` on a database account, or an empty text if `source` cannot be parsed.
     fn sql_for(&self, source: &SecretBytes, step: AccountStep, account: &str) -> String {
         let Ok(source) = Definition::from_bytes(source) else { return String::new() };
         match step {
@@ -260,6 +264,7 @@ impl Hooks for DirectoryHooks {
         async move { Ok(wardroom_sources::job_identity::check_issuer(to_sources_issuer(issuer)).await?) }.boxed()
     }
 
+    /// Verifies the identity token of a CI job, and returns its claims, such as the repository for which the job runs.
     fn job_claims<'a>(
         &'a self,
         issuer: JobIssuer<'a>,

@@ -40,6 +40,7 @@ pub fn new_cluster(
         root_key_id: root.key_id().to_owned(),
         root_not_after_ms: root.certificate_info().not_after_ms,
         encrypted_root_key: master_key.encrypt_root_key(random, root.cluster_id(), root.key_der()),
+        // No root CA has been replaced yet.
         retiring: Vec::new(),
         certificate_lifetime_ms: CERTIFICATE_LIFETIME_MS,
         worker_token,
@@ -49,6 +50,7 @@ pub fn new_cluster(
         heartbeat_ms: HEARTBEAT_MS,
         task_history: TASK_HISTORY,
         snapshot_every: SNAPSHOT_EVERY,
+        // `wardroom run --env` may put secrets into environment variables.
         refuse_env: false,
         version_index: 0,
     };

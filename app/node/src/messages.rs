@@ -43,8 +43,8 @@ const LEAVE_OUTRO: &str = "The only way to restore a swarm that has lost consens
     `--force-new-cluster`. Use `--force` to suppress this message.";
 
 /// Returns the message of a locked manager. It mentions the tasks that keep running from before a restart, if any.
-pub fn locked_message(kept_tasks: usize) -> String {
-    let (tasks, their) = match kept_tasks {
+pub fn locked_message(surviving_tasks: usize) -> String {
+    let (tasks, their) = match surviving_tasks {
         0 => return LOCKED.to_owned(),
         1 => ("1 task".to_owned(), "its"),
         count => (format!("{count} tasks"), "their"),
@@ -60,7 +60,7 @@ pub fn no_manager_error(status: &NodeStatus) -> Refusal {
         }
         (MembershipState::Inactive, _) => Refusal::wrong_state(NOT_INITIALISED),
         (MembershipState::Error(reason), _) => Refusal::wrong_state(reason.clone()),
-        (MembershipState::Locked, _) => Refusal::wrong_state(locked_message(status.kept_tasks)),
+        (MembershipState::Locked, _) => Refusal::wrong_state(locked_message(status.surviving_tasks)),
         (MembershipState::Active | MembershipState::Pending, Some(NodeRole::Worker)) => {
             Refusal::wrong_state(WORKER_IS_NOT_MANAGER)
         }

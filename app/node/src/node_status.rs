@@ -26,7 +26,7 @@ pub struct NodeStatus {
     pub membership: MembershipState,
     pub role: Option<NodeRole>,
     /// While this manager is locked, how many tasks from before the daemon's restart are still running.
-    pub kept_tasks: usize,
+    pub surviving_tasks: usize,
     /// The response to `swarm info`, without the fields `state` and `error`, which [`Self::info`] fills in.
     pub details: v1::InfoResponse,
 }
@@ -57,11 +57,11 @@ impl NodeStatus {
             certificate_not_after_ms,
             ..self.details
         };
-        Self { membership, role: Some(manifest.role), kept_tasks: 0, details }
+        Self { membership, role: Some(manifest.role), surviving_tasks: 0, details }
     }
 
     /// Whether a manager may be ready on this node in a moment. If so, commands wait for it instead of failing.
-    pub fn is_transient(&self) -> bool {
+    pub fn manager_may_start(&self) -> bool {
         match self.membership {
             MembershipState::Changing(_) => true,
             MembershipState::Pending => self.role == Some(NodeRole::Manager),
@@ -71,7 +71,7 @@ impl NodeStatus {
 
     /// Returns the response to `swarm info`.
     pub fn info(&self) -> v1::InfoResponse {
-        let locked_message = crate::messages::locked_message(self.kept_tasks);
+        let locked_message = crate::messages::locked_message(self.surviving_tasks);
         let (state, error) = match &self.membership {
             MembershipState::Inactive => (v1::LocalState::Inactive, ""),
             MembershipState::Changing(_) | MembershipState::Pending => (v1::LocalState::Pending, ""),

@@ -7,11 +7,11 @@ use wardroom_report::Report;
 
 /// Converts an error to a `Report` whose message includes the error's causes. It adds no hint, because the messages of
 /// our libraries already say what to do.
-pub fn explain(error: &dyn Error) -> Report {
+pub fn to_report(error: &dyn Error) -> Report {
     Report::failure(error_chain(error))
 }
 
-/// Like [`explain`], but puts `context` in front of the error.
-pub fn explain_with(context: &str, error: &dyn Error) -> Report {
+/// Like [`to_report`], but puts `context` in front of the error.
+pub fn to_report_with_context(context: &str, error: &dyn Error) -> Report {
     Report::failure(format!("{context}: {}", error_chain(error)))
 }

@@ -25,7 +25,7 @@ pub struct Interface {
     pub is_up: bool,
     pub is_loopback: bool,
     /// Whether it is a hardware interface, and not a bridge, a tunnel or a veth pair.
-    pub is_device: bool,
+    pub is_hardware: bool,
     pub addresses: Vec<IpAddr>,
 }
 
@@ -43,7 +43,7 @@ pub fn list_interfaces() -> io::Result<Vec<Interface>> {
             None => interfaces.push(Interface {
                 is_up: entry.flags.contains(InterfaceFlags::IFF_UP),
                 is_loopback: entry.flags.contains(InterfaceFlags::IFF_LOOPBACK),
-                is_device: Path::new(SYSFS_INTERFACES).join(&entry.interface_name).join("device").exists(),
+                is_hardware: Path::new(SYSFS_INTERFACES).join(&entry.interface_name).join("device").exists(),
                 name: entry.interface_name,
                 addresses,
             }),
@@ -199,12 +199,12 @@ fn resolve_host(host: &str, interfaces: &[Interface], if_invalid: AddressError) 
 
 /// Returns the usable IPv4 addresses of an interface. If it has none, returns its usable IPv6 addresses.
 fn usable_addresses(interface: &Interface) -> Vec<IpAddr> {
-    let addresses = interface.addresses.iter().copied().filter(|ip| is_usable(*ip));
+    let addresses = interface.addresses.iter().copied().filter(|ip| is_advertisable(*ip));
     let (v4, v6): (Vec<_>, Vec<_>) = addresses.partition(IpAddr::is_ipv4);
     if v4.is_empty() { v6 } else { v4 }
 }
 
-fn is_usable(ip: IpAddr) -> bool {
+fn is_advertisable(ip: IpAddr) -> bool {
     match ip {
         IpAddr::V4(ip) => !ip.is_link_local() && !ip.is_unspecified() && !ip.is_multicast(),
         IpAddr::V6(ip) => !ip.is_unicast_link_local() && !ip.is_unspecified() && !ip.is_multicast(),
@@ -226,7 +226,7 @@ fn machine_address(interfaces: &[Interface]) -> Result<IpAddr, AddressError> {
         }
         if interface.is_loopback {
             loopback_interfaces.push(interface);
-        } else if interface.is_device {
+        } else if interface.is_hardware {
             hardware_interfaces.push(interface);
         } else {
             virtual_interfaces.push(interface);
@@ -267,12 +267,12 @@ mod tests {
 
     use super::*;
 
-    fn interface(name: &str, is_device: bool, addresses: &[&str]) -> Interface {
+    fn interface(name: &str, is_hardware: bool, addresses: &[&str]) -> Interface {
         Interface {
             name: name.into(),
             is_up: true,
             is_loopback: name == "lo",
-            is_device,
+            is_hardware,
             addresses: addresses.iter().map(|ip| ip.parse().unwrap()).collect(),
         }
     }
@@ -380,7 +380,7 @@ mod tests {
     fn the_loopback_interface_is_found() {
         let interfaces = list_interfaces().unwrap();
         let loopback = interfaces.iter().find(|interface| interface.is_loopback).unwrap();
-        assert_eq!((loopback.name.as_str(), loopback.is_device), ("lo", false));
+        assert_eq!((loopback.name.as_str(), loopback.is_hardware), ("lo", false));
         assert!(!loopback.is_up || loopback.addresses.contains(&std::net::Ipv4Addr::LOCALHOST.into()));
     }
 }

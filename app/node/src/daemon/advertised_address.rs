@@ -65,7 +65,7 @@ fn local_address(listen: &str) -> String {
 
 /// Whether none of this machine's interfaces has the advertised IP address. That is normal behind NAT, so on its own it
 /// does not mean that the address has stopped working.
-fn is_foreign(advertised: &str, interfaces: &[Interface]) -> bool {
+fn is_on_no_interface(advertised: &str, interfaces: &[Interface]) -> bool {
     let Ok(address) = advertised.parse::<SocketAddr>() else { return false };
     let ip = address.ip();
     // All of 127.0.0.0/8 belongs to this machine, although the interface has only one address.
@@ -83,7 +83,7 @@ pub async fn monitor(
 ) {
     while !problems.is_closed() {
         let mut messages = Vec::new();
-        if is_lost(&*net, &tls, &manifest).await {
+        if has_stopped_working(&*net, &tls, &manifest).await {
             messages.push(lost_address_message(&hostname, &manifest.advertise));
         }
         publish(&problems, messages);
@@ -93,9 +93,9 @@ pub async fn monitor(
 
 /// Whether the advertised address has stopped working: no local interface has it, and connecting to it does not reach
 /// this node's manager either.
-pub async fn is_lost(net: &dyn Net, tls: &NodeTls, manifest: &Manifest) -> bool {
+pub async fn has_stopped_working(net: &dyn Net, tls: &NodeTls, manifest: &Manifest) -> bool {
     let Ok(interfaces) = address::list_interfaces() else { return false };
-    is_foreign(&manifest.advertise, &interfaces) && !leads_to_own_node(net, tls, manifest).await
+    is_on_no_interface(&manifest.advertise, &interfaces) && !leads_to_own_node(net, tls, manifest).await
 }
 
 /// Whether this very node answers at the advertised address. The TLS handshake checks the node's id, because another
@@ -134,12 +134,12 @@ mod tests {
             name: "eth0".into(),
             is_up: true,
             is_loopback: false,
-            is_device: true,
+            is_hardware: true,
             addresses: vec![IpAddr::from([192, 0, 2, 1])],
         }];
-        assert!(!is_foreign("192.0.2.1:2377", &interfaces));
-        assert!(is_foreign("192.0.2.2:2377", &interfaces));
-        assert!(!is_foreign("127.0.0.9:2377", &interfaces), "127.0.0.0/8 belongs to this machine");
-        assert!(!is_foreign("ember.example:2377", &interfaces), "host names are not checked");
+        assert!(!is_on_no_interface("192.0.2.1:2377", &interfaces));
+        assert!(is_on_no_interface("192.0.2.2:2377", &interfaces));
+        assert!(!is_on_no_interface("127.0.0.9:2377", &interfaces), "127.0.0.0/8 belongs to this machine");
+        assert!(!is_on_no_interface("ember.example:2377", &interfaces), "host names are not checked");
     }
 }

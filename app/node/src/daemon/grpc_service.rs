@@ -12,7 +12,7 @@ use wardroom_api::v1::daemon_server::{Daemon, DaemonServer};
 use wardroom_manager::request_actor;
 use wardroom_manager::state::command::Actor;
 
-use super::self_test::{self, Connections};
+use super::self_test::{self, SelfTestContext};
 use crate::initial_state::system_actor;
 use crate::node_status::NodeStatus;
 use crate::refusal::{Reply, send_request};
@@ -25,10 +25,10 @@ const BACKUP_BYTES_MAX: usize = 1 << 30;
 pub fn service(
     requests: mpsc::Sender<DaemonRequest>,
     status: watch::Receiver<NodeStatus>,
-    connections: watch::Receiver<Option<Connections>>,
+    self_test_context: watch::Receiver<Option<SelfTestContext>>,
     service_paths: Option<PathBuf>,
 ) -> DaemonServer<impl Daemon> {
-    DaemonServer::new(DaemonService { requests, status, connections, service_paths })
+    DaemonServer::new(DaemonService { requests, status, self_test_context, service_paths })
         .max_decoding_message_size(MESSAGE_BYTES_MAX)
         .max_encoding_message_size(MESSAGE_BYTES_MAX)
 }
@@ -36,7 +36,7 @@ pub fn service(
 struct DaemonService {
     requests: mpsc::Sender<DaemonRequest>,
     status: watch::Receiver<NodeStatus>,
-    connections: watch::Receiver<Option<Connections>>,
+    self_test_context: watch::Receiver<Option<SelfTestContext>>,
     service_paths: Option<PathBuf>,
 }
 
@@ -80,12 +80,12 @@ impl Daemon for DaemonService {
     }
 
     async fn self_test(&self, _: Request<v1::SelfTestRequest>) -> Result<Response<Self::SelfTestStream>, Status> {
-        let connections = self.connections.borrow().clone();
+        let self_test_context = self.self_test_context.borrow().clone();
         let service_paths = self.service_paths.clone();
         let (sender, responses) = mpsc::channel(1);
         // The test runs in a separate task, so that it removes its container even if the caller disconnects.
         tokio::spawn(async move {
-            let (response, _test_file_guard) = self_test::run_on_request(connections, service_paths).await;
+            let (response, _test_file_guard) = self_test::run_on_request(self_test_context, service_paths).await;
             if sender.send(Ok(response)).await.is_ok() {
                 // The caller reads the test file, which is deleted with the guard. So wait until it closes the stream.
                 sender.closed().await;

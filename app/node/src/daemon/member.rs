@@ -108,7 +108,7 @@ pub struct Member {
     pub pending_join: Option<PendingJoin>,
     pub events: EventSender,
     /// The background tasks of this node. They are aborted when the node is dropped.
-    watchers: JoinSet<()>,
+    background_tasks: JoinSet<()>,
     /// The task that waits for the next renewal of the certificate. `None` means that the renewal is due.
     renewal_timer: Option<AbortHandle>,
 }
@@ -130,7 +130,7 @@ impl Member {
             agent_retry: Retry::default(),
             pending_join: None,
             events,
-            watchers: JoinSet::new(),
+            background_tasks: JoinSet::new(),
             renewal_timer: None,
         }
     }
@@ -172,7 +172,8 @@ impl Member {
             .read(|state| state.nodes().get(&id).is_some_and(|node| node.address != self.manifest.advertise))
     }
 
-    /// Returns the latest instructions that the agent has received from the managers. They are empty without an agent.
+    /// Returns what the managers last told the agent about this node, such as its desired role or its removal. The
+    /// result is empty without an agent.
     pub fn instructions(&self) -> Instructions {
         match &self.agent {
             Some(agent) => agent.instructions().borrow().clone(),
@@ -183,19 +184,19 @@ impl Member {
     /// Stores the agent, and reports to the supervisor when it connects to a manager and when it gets new instructions.
     pub fn attach_agent(&mut self, agent: Agent) {
         let mut instructions = agent.instructions();
-        let mut served_by = agent.served_by();
+        let mut connected_manager = agent.served_by();
         self.agent = Some(agent);
 
         let events = self.events.clone();
-        self.watchers.spawn(async move {
+        self.background_tasks.spawn(async move {
             while instructions.changed().await.is_ok() {
                 events.send(NodeEvent::NewInstructions);
             }
         });
 
         let events = self.events.clone();
-        self.watchers.spawn(async move {
-            if served_by.wait_for(Option::is_some).await.is_ok() {
+        self.background_tasks.spawn(async move {
+            if connected_manager.wait_for(Option::is_some).await.is_ok() {
                 events.send(NodeEvent::AgentConnected);
             }
         });
@@ -209,7 +210,7 @@ impl Member {
         let mut exposure = keys.watch_key_exposure();
         let events = self.events.clone();
         self.keys = Some(keys);
-        self.watchers.spawn(async move {
+        self.background_tasks.spawn(async move {
             while exposure.wait_for(|is_exposed| *is_exposed).await.is_ok() {
                 events.send(NodeEvent::RenewalDue);
                 // Wait until the key has been replaced, so that each exposure causes only one event.
@@ -222,11 +223,11 @@ impl Member {
 
     /// Stores the manager, and starts the background tasks that depend on it.
     pub fn attach_manager(&mut self, manager: Manager, manager_dir: PathBuf, environment: &DaemonEnvironment) {
-        self.watchers.spawn(renamed_users::keep_uids_recorded(manager.replica().clone(), manager_dir.clone()));
-        self.watchers.spawn(group_users::write_marker_when_needed(manager.replica().clone(), manager_dir));
+        self.background_tasks.spawn(renamed_users::keep_uids_recorded(manager.replica().clone(), manager_dir.clone()));
+        self.background_tasks.spawn(group_users::write_marker_when_needed(manager.replica().clone(), manager_dir));
         let status = manager.status();
         let failure = manager.failure();
-        self.watchers.spawn(advertised_address::monitor(
+        self.background_tasks.spawn(advertised_address::monitor(
             manager.problems(),
             environment.net.clone(),
             self.tls.clone(),
@@ -234,15 +235,15 @@ impl Member {
             environment.hostname.clone(),
         ));
         self.manager = Some(manager);
-        self.watchers.spawn(report_becoming_voter(status, self.events.clone()));
-        self.watchers.spawn(report_failure(failure, self.events.clone()));
+        self.background_tasks.spawn(report_becoming_voter(status, self.events.clone()));
+        self.background_tasks.spawn(report_failure(failure, self.events.clone()));
     }
 
     pub fn is_renewal_due(&self) -> bool {
         self.renewal_timer.is_none()
     }
 
-    /// Stops the renewal timer, so that the supervisor renews the certificate as soon as it can.
+    /// Makes the supervisor renew the certificate as soon as it can. A renewal is due whenever there is no timer.
     pub fn mark_renewal_due(&mut self) {
         if let Some(timer) = self.renewal_timer.take() {
             timer.abort();
@@ -262,7 +263,7 @@ impl Member {
 
         let clock = environment.clock.clone();
         let events = self.events.clone();
-        self.renewal_timer = Some(self.watchers.spawn(async move {
+        self.renewal_timer = Some(self.background_tasks.spawn(async move {
             sleep_during(&*clock, earliest_ms..due_ms).await;
             events.send(NodeEvent::RenewalDue);
         }));
@@ -273,7 +274,7 @@ impl Member {
     pub fn spawn_manager_call(&mut self, call: impl Future<Output = NodeEvent> + Send + 'static) {
         self.is_waiting_for_manager = true;
         let events = self.events.clone();
-        self.watchers.spawn(async move { events.send(call.await) });
+        self.background_tasks.spawn(async move { events.send(call.await) });
     }
 
     /// Records a failed renewal, and wakes the supervisor when it may try again.
@@ -284,7 +285,7 @@ impl Member {
 
     pub fn send_event_after(&mut self, delay: Duration, event: NodeEvent) {
         let events = self.events.clone();
-        self.watchers.spawn(async move {
+        self.background_tasks.spawn(async move {
             tokio::time::sleep(delay).await;
             events.send(event);
         });
@@ -292,7 +293,7 @@ impl Member {
 }
 
 /// Sends `BecameVoter` once the manager is a Raft voter. If that takes longer than `VOTER_TIMEOUT`, first sends
-/// `RenewalDue`, to find out whether the node should still be a manager.
+/// `RenewalDue`, because the role in a renewed certificate shows whether the node should still be a manager.
 async fn report_becoming_voter(mut status: watch::Receiver<v1::ManagerStatus>, events: EventSender) {
     if tokio::time::timeout(VOTER_TIMEOUT, status.wait_for(is_voter)).await.is_err() {
         events.send(NodeEvent::RenewalDue);

@@ -18,7 +18,7 @@ use super::state_dir::StateDir;
 use super::supervisor::{Node, Supervisor, stop_agent};
 use crate::files::manifest::{Manifest, NO_RAFT_ID, NodeRole, Phase};
 use crate::refusal::Refusal;
-use crate::reports::explain;
+use crate::reports::to_report;
 use crate::requests::NodeEvent;
 
 /// What a node has to do to match the managers' instructions.
@@ -41,7 +41,7 @@ pub struct CertificateState {
     /// Whether the certificate was issued by the newest root that the node knows.
     pub is_from_newest_root: bool,
     /// Whether it is time to renew the certificate.
-    pub is_due: bool,
+    pub is_renewal_due: bool,
     /// Whether the node's own manager is a voter and has a leader.
     pub is_voter_with_leader: bool,
 }
@@ -58,8 +58,13 @@ pub fn needed_action(current: CertificateState, instructions: &Instructions) -> 
         return NeededAction::AcceptRemoval(message.clone());
     }
     let needs_other_role = instructions.desired_role.is_some_and(|desired| desired != current.role);
+    // The leader sets `renew` while the root CA that issued our certificate is being replaced.
     let needs_new_root = instructions.renew && !current.is_from_newest_root;
-    if needs_other_role || needs_new_root || current.is_due { NeededAction::Renew } else { NeededAction::Nothing }
+    if needs_other_role || needs_new_root || current.is_renewal_due {
+        NeededAction::Renew
+    } else {
+        NeededAction::Nothing
+    }
 }
 
 /// Joins two lists of addresses, with `preferred` first. Leaves out duplicates and empty addresses.
@@ -74,7 +79,7 @@ pub fn merge_addresses(preferred: &[String], others: &[String]) -> Vec<String> {
 }
 
 impl Supervisor {
-    /// Saves the managers' addresses and the trusted roots from the latest instructions, if they have changed.
+    /// Saves the managers' addresses and the trusted root CAs that the leader last sent to the agent, if they are new.
     pub fn apply_instructions(&mut self) {
         let Node::Member(member) = &mut self.node else { return };
         let instructions = member.instructions();
@@ -125,7 +130,7 @@ impl Supervisor {
             let is_being_promoted =
                 member.role() == Role::Worker && member.instructions().desired_role == Some(Role::Manager);
             if is_being_promoted {
-                avoid_taken_port(&mut member.manifest);
+                use_spare_port_if_taken(&mut member.manifest);
             }
             request_certificate(member, &self.environment);
         }
@@ -167,12 +172,12 @@ impl Supervisor {
             manager.audit_in_background(event);
         }
         member.attach_manager(manager, self.state_dir.manager_dir(), &self.environment);
-        self.replace_refused_certificate();
+        self.self_issue_if_refused();
     }
 
     /// Replaces this manager's certificate if the other managers would refuse it. A manager has the root's key, so it
     /// can issue its own certificate. Does nothing on a node without a running manager.
-    pub fn replace_refused_certificate(&mut self) {
+    pub fn self_issue_if_refused(&mut self) {
         let Node::Member(member) = &mut self.node else { return };
         let Some(manager) = &member.manager else { return };
         let certificate = member.tls.certificate_info();
@@ -186,7 +191,7 @@ impl Supervisor {
             // The other managers accept the current certificate.
             Ok(None) => return,
             Ok(Some((files, _record))) => install_own_certificate(member, &self.environment, &self.state_dir, &files),
-            Err(error) => Err(explain(&error)),
+            Err(error) => Err(to_report(&error)),
         };
         match result {
             Ok(()) => {
@@ -210,7 +215,7 @@ impl Supervisor {
         member.is_waiting_for_manager = false;
         let keys = match response {
             Ok(keyring) => self.environment.create_keys(&self.state_dir, keyring),
-            Err(error) => Err(explain(&error)),
+            Err(error) => Err(to_report(&error)),
         };
         if let Some(files) = promotion_files {
             self.finish_promotion(&files, keys);
@@ -222,7 +227,7 @@ impl Supervisor {
                 // We call this for its side effect: with autolock, it encrypts the node's TLS key on disk. A failure
                 // delays the manager's start, but the keys are kept, because they are already saved.
                 if let Err(error) = keys.load_node_files() {
-                    retry_manager_later(member, explain(&error));
+                    retry_manager_later(member, to_report(&error));
                 }
                 member.attach_keys(keys);
             }
@@ -273,7 +278,7 @@ fn certificate_state(member: &Member) -> CertificateState {
     CertificateState {
         role: member.role(),
         is_from_newest_root: member.tls.certificate_info().issuer == member.tls.root_key_id(),
-        is_due: member.is_renewal_due(),
+        is_renewal_due: member.is_renewal_due(),
         is_voter_with_leader: member.manager.as_ref().is_some_and(is_voter_with_leader),
     }
 }
@@ -285,8 +290,8 @@ fn is_voter_with_leader(manager: &Manager) -> bool {
 /// Trusts new root certificates, and saves them.
 fn install_roots(member: &mut Member, identity_dir: &std::path::Path, roots_pem: String) -> Result<(), Report> {
     // Trust the roots before saving them, because `set_trusted_roots` rejects the roots of another cluster.
-    member.tls.set_trusted_roots(&roots_pem).map_err(|error| explain(&error))?;
-    NodeFiles::save_roots(identity_dir, &roots_pem).map_err(|error| explain(&error))?;
+    member.tls.set_trusted_roots(&roots_pem).map_err(|error| to_report(&error))?;
+    NodeFiles::save_roots(identity_dir, &roots_pem).map_err(|error| to_report(&error))?;
     member.roots_pem = roots_pem;
     Ok(())
 }
@@ -316,8 +321,8 @@ pub fn install_certificate(
     let keys = if role == NodeRole::Manager { member.keys.as_ref() } else { None };
     state_dir.save_files(files, keys)?;
 
-    member.tls.set_trusted_roots(&files.root_pem).map_err(|error| explain(&error))?;
-    member.tls.reload(&files.certificate_pem, &files.key).map_err(|error| explain(&error))?;
+    member.tls.set_trusted_roots(&files.root_pem).map_err(|error| to_report(&error))?;
+    member.tls.reload(&files.certificate_pem, &files.key).map_err(|error| to_report(&error))?;
     member.roots_pem.clone_from(&files.root_pem);
     Ok(())
 }
@@ -335,7 +340,7 @@ fn retry_manager_later(member: &mut Member, report: Report) {
 ///
 /// The manifest is only changed in memory. The certificate request reports the new address to the cluster, and the
 /// manifest is saved when the certificate arrives.
-fn avoid_taken_port(manifest: &mut Manifest) {
+fn use_spare_port_if_taken(manifest: &mut Manifest) {
     let Ok(listen) = manifest.listen.parse::<SocketAddr>() else { return };
     // Change nothing unless the node advertises the default port.
     let Some(host) = manifest.advertise.strip_suffix(&format!(":{PORT}")) else { return };
@@ -408,10 +413,10 @@ mod tests {
         let worker = CertificateState {
             role: Role::Worker,
             is_from_newest_root: true,
-            is_due: false,
+            is_renewal_due: false,
             is_voter_with_leader: false,
         };
-        let due = CertificateState { is_due: true, ..worker };
+        let due = CertificateState { is_renewal_due: true, ..worker };
         assert_eq!(needed_action(worker, &instructions), NeededAction::Nothing);
         assert_eq!(needed_action(due, &instructions), NeededAction::Renew);
         let promoted = Instructions { desired_role: Some(Role::Manager), ..instructions.clone() };

@@ -17,10 +17,10 @@ use super::state_dir::{StateDir, cannot_use};
 use super::supervisor::{RunningNode, Supervisor};
 use crate::files::engine_file;
 use crate::files::manifest::Manifest;
-use crate::reports::explain;
+use crate::reports::to_report;
 use crate::server::local_server::{self, LocalServer};
 use crate::server::socket::{self, Socket};
-use crate::unlocking::Locks;
+use crate::unlocking::LockedManagers;
 use crate::{logging, unlocking};
 
 /// The daemon's exit code when a signal has asked it to restart. The systemd unit treats this code as a clean exit and
@@ -75,7 +75,7 @@ pub fn end_tasks(state_dir: &Path, socket: &Path) -> Result<(), Report> {
     if let Some(engine) = engine_file::read(state_dir.dir()).map_err(|error| cannot_use(state_dir.dir(), &error))? {
         host.engine = engine;
     }
-    host.end_tasks().map_err(|error| explain(&error))
+    host.end_tasks().map_err(|error| to_report(&error))
 }
 
 /// Returns the `files` directory next to the daemon's socket. Each service of the files executor gets a symlink there
@@ -107,6 +107,8 @@ async fn serve(options: DaemonOptions) -> Result<u8, Report> {
     let docker_sockets =
         if options.docker_socket { bind_docker_sockets(&socket_path, group, &state_dir).await? } else { Vec::new() };
 
+    // In this directory, a service of the files executor gets a stable symlink to its secret files. The managers learn
+    // the directory, and any failures of the self-test, from `machine_info`.
     let service_paths = service_paths_dir(&socket_path);
     environment.machine_info = self_test::run_at_start(service_paths.clone()).await;
     environment.machine_info.insert(SERVICE_PATHS_FACT.to_owned(), service_paths.display().to_string());
@@ -114,7 +116,7 @@ async fn serve(options: DaemonOptions) -> Result<u8, Report> {
 
     let locks = environment.locks.clone();
     let mut supervisor = Supervisor::new(environment, state_dir);
-    supervisor.new_advertise = options.advertise;
+    supervisor.advertise_option = options.advertise;
     let mut server = LocalServer::start(local_server::connection_queue(), supervisor.routes());
     server.add_sockets(socket, docker_sockets);
 
@@ -139,7 +141,8 @@ async fn bind_docker_sockets(
     let full = socket::bind_unused(&local_server::docker_socket(socket_path), group.clone()).await?;
     let full = full.refusing_renamed_users(state_dir.manager_dir());
 
-    // Roles do not apply on the read-only socket, so it needs no check for accounts that have lost theirs by a rename.
+    // Roles are assigned by user name, so a renamed Unix account could escape its role. The read-only socket ignores
+    // roles, and so need not refuse such accounts.
     let read_only_group = socket::find_read_only_group().or(group);
     let read_only = socket::bind_unused(&local_server::read_only_socket(socket_path), read_only_group).await?;
     Ok(vec![(full, Access::Full), (read_only, Access::ReadOnly)])
@@ -147,7 +150,7 @@ async fn bind_docker_sockets(
 
 /// Waits until the node has started, tries to unlock it with the systemd credential, and then keeps systemd informed of
 /// its status. Only returns when the node has failed, with the reason.
-async fn run_until_failure(node: &mut RunningNode, locks: &Locks) -> Report {
+async fn run_until_failure(node: &mut RunningNode, locks: &LockedManagers) -> Report {
     let mut status = node.status.clone();
     if let Err(report) = node.wait_until_started().await {
         return report;

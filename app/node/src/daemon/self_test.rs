@@ -23,14 +23,15 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
 
 /// What a running node needs to connect to its managers.
 #[derive(Clone)]
-pub struct Connections {
+pub struct SelfTestContext {
     pub net: Arc<dyn Net>,
     pub tls: NodeTls,
     pub manifest: Manifest,
     pub managers: Vec<String>,
 }
 
-/// Runs the self-test at the daemon's start, and logs each check that fails.
+/// Tries out at the daemon's start whether this machine can do what tasks need, and logs each trial that fails.
+/// `service_paths` is the directory for the symlinks to the secret files of services.
 ///
 /// Returns the failures as key-value pairs, which the agent reports to the managers. Containers are not tested, because
 /// Docker may still be starting.
@@ -45,8 +46,11 @@ pub async fn run_at_start(service_paths: PathBuf) -> BTreeMap<String, String> {
 
 /// Runs the self-test for `wardroom doctor`, including containers and the connections to the managers. The response
 /// names a test file, which exists until the returned [`SelfTest`] is dropped.
+///
+/// `self_test_context` is `None` unless a node runs. `service_paths` is the directory for the symlinks to the secret
+/// files of services.
 pub async fn run_on_request(
-    connections: Option<Connections>,
+    self_test_context: Option<SelfTestContext>,
     service_paths: Option<PathBuf>,
 ) -> (v1::SelfTestResponse, SelfTest) {
     let test = SelfTest::run(OWN_EXECUTABLE.into(), service_paths, Some(LocalEngine::from_environment())).await;
@@ -57,8 +61,8 @@ pub async fn run_on_request(
         system_service: sandbox::is_system_service(),
         ..v1::SelfTestResponse::default()
     };
-    if let Some(Connections { net, tls, manifest, managers }) = connections {
-        if advertised_address::is_lost(&*net, &tls, &manifest).await {
+    if let Some(SelfTestContext { net, tls, manifest, managers }) = self_test_context {
+        if advertised_address::has_stopped_working(&*net, &tls, &manifest).await {
             response.address_problem = format!("this machine no longer has the address {}", manifest.advertise);
         }
         let net = LoopbackNet::new(net, &manifest);

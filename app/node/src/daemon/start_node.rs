@@ -22,8 +22,8 @@ use crate::files::engine_file;
 use crate::files::key_store::OpenManagerKeys;
 use crate::files::manifest::{Manifest, NodeRole};
 use crate::hooks::DirectoryHooks;
-use crate::reports::explain_with;
-use crate::unlocking::Locks;
+use crate::reports::to_report_with_context;
+use crate::unlocking::LockedManagers;
 
 pub const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// Path of the running program. It stays valid when the program's file is replaced.
@@ -52,7 +52,7 @@ pub struct DaemonEnvironment {
     pub faults: Faults,
     /// Whether the node is part of an embedded cluster, such as the demo, whose nodes all run in one process.
     pub is_embedded: bool,
-    pub locks: Locks,
+    pub locks: LockedManagers,
 }
 
 impl DaemonEnvironment {
@@ -64,7 +64,7 @@ impl DaemonEnvironment {
         })?;
         let clock: Arc<dyn Clock> = Arc::new(SystemClock);
         Ok(Self {
-            locks: Locks::new(Arc::clone(&clock)),
+            locks: LockedManagers::new(Arc::clone(&clock)),
             clock,
             random: Arc::new(OsRandom),
             net: Arc::new(TcpNet),
@@ -130,7 +130,7 @@ impl DaemonEnvironment {
     /// Builds the node's TLS configuration. Fails if the certificate, the key and the roots do not belong together.
     pub fn tls(&self, files: &NodeFiles) -> Result<NodeTls, Report> {
         let tls = NodeTls::new(&files.root_pem, &files.certificate_pem, &files.key, Arc::clone(&self.clock));
-        tls.map_err(|error| explain_with("cannot use the certificate and key of this node", &error))
+        tls.map_err(|error| to_report_with_context("cannot use the certificate and key of this node", &error))
     }
 
     /// Starts the manager from the data in the state directory. A new manager has no data yet, and waits for the leader
@@ -166,7 +166,7 @@ impl DaemonEnvironment {
     ///
     /// Tasks that the agent can adopt later keep running, and all others are ended. Returns how many keep running, or 0
     /// after an error.
-    pub fn keep_adoptable_tasks(&self, manifest: &Manifest) -> usize {
+    pub fn end_unadoptable_tasks(&self, manifest: &Manifest) -> usize {
         self.host(manifest).keep_adoptable_tasks().unwrap_or_else(|error| {
             tracing::error!(%error, "secrets that an earlier process left in memory could not be erased");
             0
@@ -182,6 +182,7 @@ impl DaemonEnvironment {
             hostname: self.hostname.clone(),
             version: VERSION.to_owned(),
             managers: managers_for_agent(manifest),
+            // The agent runs this program as a helper that sets up the process of each task.
             shim: PathBuf::from(OWN_EXECUTABLE),
             timings: TaskTimings::default(),
             facts: self.machine_info.clone(),
@@ -200,7 +201,7 @@ impl DaemonEnvironment {
 }
 
 fn manager_start_report(error: &StartError) -> Report {
-    let report = explain_with("the manager failed to start", error);
+    let report = to_report_with_context("the manager failed to start", error);
     match error {
         StartError::Bind { .. } => report.hint(
             "check which process is listening on the address with `ss -ltnp`, and that this machine has the address",
@@ -210,7 +211,7 @@ fn manager_start_report(error: &StartError) -> Report {
 }
 
 fn agent_start_report(error: &dyn std::error::Error) -> Report {
-    explain_with("the agent failed to start", error)
+    to_report_with_context("the agent failed to start", error)
 }
 
 /// Returns the addresses that the agent tries. On a manager, the node's own address comes first, because that manager

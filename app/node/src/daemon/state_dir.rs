@@ -24,7 +24,7 @@ use crate::files::engine_file::ENGINE_FILE;
 use crate::files::key_store::{KEYRING, OpenManagerKeys};
 use crate::files::manifest::{CLUSTER_MANIFEST, MANIFEST, Manifest};
 use crate::hooks;
-use crate::reports::{explain, explain_with};
+use crate::reports::{to_report, to_report_with_context};
 
 pub const IDENTITY_DIR: &str = "identity";
 pub const MANAGER_DIR: &str = "manager";
@@ -67,7 +67,7 @@ impl StateDir {
 
     /// Reads this node's certificate. This also works while the node's key is encrypted.
     pub fn read_certificate(&self) -> Result<(Identity, CertificateInfo), Report> {
-        NodeFiles::identity(&self.identity_dir()).map_err(|error| explain(&error))
+        NodeFiles::identity(&self.identity_dir()).map_err(|error| to_report(&error))
     }
 
     /// Loads the certificate, key and roots of this node. With autolock, the manager's `keys` are needed to decrypt the
@@ -77,7 +77,7 @@ impl StateDir {
             Some(keys) => keys.load_node_files(),
             None => NodeFiles::load(&self.identity_dir(), None),
         };
-        files.map_err(|error| explain(&error))
+        files.map_err(|error| to_report(&error))
     }
 
     /// Saves the certificate, key and roots of this node. With autolock, the manager's keys encrypt the node's own key.
@@ -86,7 +86,7 @@ impl StateDir {
             Some(keys) => keys.save_node_files(files),
             None => files.save(&self.identity_dir(), &KeyStorage::Clear),
         };
-        result.map_err(|error| explain(&error))
+        result.map_err(|error| to_report(&error))
     }
 
     pub fn manager_dir(&self) -> PathBuf {
@@ -114,16 +114,16 @@ impl StateDir {
     /// so that the cluster recognizes the node. Otherwise a new key is generated and saved durably.
     pub fn joining_key(&self, random: &dyn Random) -> Result<KeyRequest, Report> {
         let identity_dir = self.identity_dir();
-        let earlier_key = NodeFiles::staged_key(&identity_dir).map_err(|error| explain(&error))?;
+        let earlier_key = NodeFiles::staged_key(&identity_dir).map_err(|error| to_report(&error))?;
         if let Some(key) = earlier_key {
             return KeyRequest::with_key(key).map_err(|error| {
                 let hint =
                     format!("delete the files in {}; this machine then joins as a new node", identity_dir.display());
-                explain_with("the key from an earlier join attempt cannot be used", &error).hint(hint)
+                to_report_with_context("the key from an earlier join attempt cannot be used", &error).hint(hint)
             });
         }
         let key_request = KeyRequest::generate(random);
-        NodeFiles::stage_key(&identity_dir, &key_request.key).map_err(|error| explain(&error))?;
+        NodeFiles::stage_key(&identity_dir, &key_request.key).map_err(|error| to_report(&error))?;
         Ok(key_request)
     }
 

@@ -14,7 +14,7 @@ use wardroom_report::Report;
 
 use super::member::{Member, Retry};
 use super::reconcile::manager_addresses;
-use super::self_test::Connections;
+use super::self_test::SelfTestContext;
 use super::start_node::DaemonEnvironment;
 use super::state_dir::StateDir;
 use crate::files::key_store::OpenManagerKeys;
@@ -42,7 +42,7 @@ pub enum Node {
         manifest: Manifest,
         certificate_not_after_ms: i64,
         /// How many tasks from before the daemon's restart are still running. The agent adopts them after the unlock.
-        kept_tasks: usize,
+        surviving_tasks: usize,
         _registration: LockRegistration,
     },
     /// The node was removed from its cluster or cannot run. `reason` also says what to do.
@@ -60,18 +60,18 @@ pub struct Supervisor {
     /// Schedules the next attempt to erase the keys and secrets of a removed node.
     pub erasure_retry: Retry,
     /// The value of the daemon's `--advertise-addr`, which replaces the address in the manifest.
-    pub new_advertise: Option<String>,
+    pub advertise_option: Option<String>,
     /// The audit record of an unlock. It is kept here until the manager runs and can write it.
     pub pending_unlock_event: Option<LockEvent>,
     /// Cancelled when the node has to stop. This also interrupts an operation in progress, such as a join that is
     /// waiting for a manager.
     pub stop: CancellationToken,
     /// Cancelled before `stop` if the daemon is going to start again.
-    restart: CancellationToken,
+    will_restart: CancellationToken,
     status: watch::Sender<NodeStatus>,
     /// What the self-test needs to connect to the managers. It contains the node's key, so it is `None` unless the node
     /// runs.
-    connections: watch::Sender<Option<Connections>>,
+    self_test_context: watch::Sender<Option<SelfTestContext>>,
     request_sender: mpsc::Sender<DaemonRequest>,
     request_receiver: mpsc::Receiver<DaemonRequest>,
     event_receiver: mpsc::UnboundedReceiver<(u64, NodeEvent)>,
@@ -88,17 +88,17 @@ impl Supervisor {
         let (request_sender, request_receiver) = mpsc::channel(REQUEST_QUEUE_LENGTH);
         let (event_sender, event_receiver) = mpsc::unbounded_channel();
         Self {
-            router: ControlRouter::new(status.subscribe(), NodeStatus::is_transient, messages::no_manager_error),
+            router: ControlRouter::new(status.subscribe(), NodeStatus::manager_may_start, messages::no_manager_error),
             environment,
             state_dir,
             node: Node::None,
             erasure_retry: Retry::default(),
-            new_advertise: None,
+            advertise_option: None,
             pending_unlock_event: None,
             stop: CancellationToken::new(),
-            restart: CancellationToken::new(),
+            will_restart: CancellationToken::new(),
             status,
-            connections: watch::Sender::new(None),
+            self_test_context: watch::Sender::new(None),
             request_sender,
             request_receiver,
             event_receiver,
@@ -117,7 +117,7 @@ impl Supervisor {
         let daemon_service = super::grpc_service::service(
             self.request_sender(),
             self.status.subscribe(),
-            self.connections.subscribe(),
+            self.self_test_context.subscribe(),
             self.environment.service_paths.clone(),
         );
         let lock_service = unlocking::service(
@@ -137,8 +137,8 @@ impl Supervisor {
         let status = self.status.subscribe();
         let requests = self.request_sender();
         let stop = self.stop.clone();
-        let restart = self.restart.clone();
-        RunningNode { status, requests, stop, restart, task: tokio::spawn(self.run()) }
+        let will_restart = self.will_restart.clone();
+        RunningNode { status, requests, stop, will_restart, task: tokio::spawn(self.run()) }
     }
 
     /// Runs the node until `stop` is cancelled or a fatal error occurs, then stops its manager and its agent.
@@ -149,8 +149,8 @@ impl Supervisor {
         self.router.remove_manager();
         // After a fatal error, the service manager restarts the daemon. So leave the tasks running then too, for the
         // next run to adopt.
-        let will_restart = outcome.is_err() || self.restart.is_cancelled();
-        if will_restart {
+        let keeps_tasks = outcome.is_err() || self.will_restart.is_cancelled();
+        if keeps_tasks {
             self.stop_agent_for_restart().await;
         } else {
             self.end_tasks().await;
@@ -182,11 +182,11 @@ impl Supervisor {
         host.stop_units().await;
         match &mut self.node {
             Node::Member(member) if member.agent.is_some() => stop_agent(member).await,
-            Node::Locked { kept_tasks, .. } => {
+            Node::Locked { surviving_tasks, .. } => {
                 // A locked node's status shows how many tasks still run, so that number is updated too.
                 let result = host.end_tasks();
                 if result.is_ok() {
-                    *kept_tasks = 0;
+                    *surviving_tasks = 0;
                 }
                 log_failed_erasure(result);
             }
@@ -315,7 +315,7 @@ impl Supervisor {
     pub fn publish_status(&mut self) {
         let status = self.current_status();
         let membership = status.membership.clone();
-        self.connections.send_replace(self.current_connections());
+        self.self_test_context.send_replace(self.current_self_test_context());
         self.environment.locks.set_cluster(&status.details.cluster_id);
         publish(&self.status, status);
         if let Node::Member(member) = &mut self.node {
@@ -332,8 +332,8 @@ impl Supervisor {
                 let certificate_not_after_ms = member.tls.certificate_info().not_after_ms;
                 base_status.with_node(&member.manifest, member.membership(now_ms), certificate_not_after_ms)
             }
-            Node::Locked { manifest, certificate_not_after_ms, kept_tasks, .. } => NodeStatus {
-                kept_tasks: *kept_tasks,
+            Node::Locked { manifest, certificate_not_after_ms, surviving_tasks, .. } => NodeStatus {
+                surviving_tasks: *surviving_tasks,
                 ..base_status.with_node(manifest, MembershipState::Locked, *certificate_not_after_ms)
             },
             Node::Broken { manifest, reason } => {
@@ -344,9 +344,9 @@ impl Supervisor {
     }
 
     /// Returns what the self-test needs to connect to the managers, or `None` if the node does not run.
-    fn current_connections(&self) -> Option<Connections> {
+    fn current_self_test_context(&self) -> Option<SelfTestContext> {
         let Node::Member(member) = &self.node else { return None };
-        Some(Connections {
+        Some(SelfTestContext {
             net: self.environment.net.clone(),
             tls: member.tls.clone(),
             manifest: member.manifest.clone(),
@@ -357,7 +357,7 @@ impl Supervisor {
     /// Stops the agent and the manager, and leaves the supervisor without a node. Returns the manager's keys, if any.
     pub async fn stop_node(&mut self) -> Option<OpenManagerKeys> {
         self.router.remove_manager();
-        self.connections.send_replace(None);
+        self.self_test_context.send_replace(None);
         let Node::Member(mut member) = std::mem::replace(&mut self.node, Node::None) else {
             return None;
         };
@@ -436,7 +436,7 @@ pub struct RunningNode {
     pub status: watch::Receiver<NodeStatus>,
     requests: mpsc::Sender<DaemonRequest>,
     stop: CancellationToken,
-    restart: CancellationToken,
+    will_restart: CancellationToken,
     task: JoinHandle<Result<(), Report>>,
 }
 
@@ -463,7 +463,7 @@ impl RunningNode {
 
     /// Stops the node, but leaves the tasks running that its next run can adopt.
     pub async fn stop_for_restart(self) -> Result<(), Report> {
-        self.restart.cancel();
+        self.will_restart.cancel();
         self.stop().await
     }
 

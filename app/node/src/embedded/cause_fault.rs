@@ -108,6 +108,7 @@ impl Cluster {
         self.nodes.iter().filter_map(leading_term).all(|term| term <= own_term)
     }
 
+    /// Turns the demo's slow motion on or off, in the running managers and in those that start later.
     fn set_slow_motion(&self, is_on: bool) -> FaultResponse {
         for node in &self.nodes {
             node.environment.faults.is_slowed.store(is_on, Ordering::Relaxed);

@@ -117,6 +117,8 @@ pub fn open_with_lock(
 ) -> Result<Box<ClusterDir>, Report> {
     match read_or_create(dir, spec, random) {
         Ok((manifest, first_change)) => {
+            // Only a new cluster has a `first_change`, the command that creates its state. Its clock starts `age` in
+            // the past, so that a demo's sample data can have a history.
             let is_new = first_change.is_some();
             let clock = EarlierClock::new(if is_new { spec.age } else { Duration::ZERO });
             Ok(Box::new(ClusterDir { dir: dir.to_owned(), manifest, first_change, clock, _lock: lock }))

@@ -19,7 +19,7 @@ use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::hooks;
 use crate::node_status::MembershipState;
 use crate::server::control_router::ControlRouter;
-use crate::unlocking::Locks;
+use crate::unlocking::LockedManagers;
 
 /// One node of an embedded cluster, which may be running or stopped.
 pub struct ClusterNode {
@@ -37,7 +37,7 @@ impl ClusterNode {
         hostname: &str,
         options: DemoOptions,
         clock: &Arc<dyn Clock>,
-        locks: &Locks,
+        locks: &LockedManagers,
         router: &ControlRouter,
     ) -> Self {
         let faults = Faults::default();

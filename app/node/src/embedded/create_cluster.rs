@@ -24,7 +24,7 @@ use crate::files::dir_lock::cannot_use;
 use crate::files::key_store::KEYRING;
 use crate::files::manifest::{CLUSTER_MANIFEST, NO_RAFT_ID};
 use crate::initial_state::{new_cluster, new_node, random_id};
-use crate::reports::explain;
+use crate::reports::to_report;
 
 /// The name of a directory that marked an unfinished cluster in earlier releases, which wrote the manifest last.
 pub const LEGACY_CREATION_MARKER: &str = "founding";
@@ -33,7 +33,7 @@ pub const LEGACY_CREATION_MARKER: &str = "founding";
 const PORTS: std::ops::Range<u16> = 20_000..32_000;
 /// The range of `X` in a node's loopback address `127.0.0.X`. A random choice among so many makes it unlikely that
 /// another cluster takes the address and port of a stopped node.
-const HOSTS: std::ops::Range<u8> = 2..255;
+const LAST_OCTETS: std::ops::Range<u8> = 2..255;
 
 /// Describes the cluster to create.
 pub struct NewCluster {
@@ -116,7 +116,7 @@ fn create_nodes(
 fn save_identity(node_dir: &Path, files: &NodeFiles) -> Result<(), Report> {
     files.save(&node_dir.join(IDENTITY_DIR), &KeyStorage::Clear).map_err(|error| match error {
         FilesError::Write { source, .. } => cannot_write(node_dir, &source),
-        other => explain(&other),
+        other => to_report(&other),
     })
 }
 
@@ -129,7 +129,7 @@ pub(super) fn free_address(random: &dyn Random, manifest: &Manifest) -> Result<S
     const TRIES: usize = 200;
     for _ in 0..TRIES {
         let [host_byte, port_low, port_high, ..] = random.next_u64().to_le_bytes();
-        let host = HOSTS.start + host_byte % (HOSTS.end - HOSTS.start);
+        let host = LAST_OCTETS.start + host_byte % (LAST_OCTETS.end - LAST_OCTETS.start);
         let port = PORTS.start + u16::from_le_bytes([port_low, port_high]) % (PORTS.end - PORTS.start);
         let address = format!("127.0.0.{host}:{port}");
         if manifest.nodes().all(|entry| entry.address != address) && TcpListener::bind(&address).is_ok() {

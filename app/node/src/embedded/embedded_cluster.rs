@@ -37,12 +37,12 @@ use crate::initial_state::system_actor;
 use crate::messages;
 use crate::node_status::MembershipState;
 use crate::refusal::{Refusal, Reply};
-use crate::reports::explain;
+use crate::reports::to_report;
 use crate::requests::DaemonRequest;
 use crate::server::control_router::ControlRouter;
 use crate::server::local_server::{self, ConnectionQueue, LocalServer};
 use crate::server::socket::{self, Socket};
-use crate::unlocking::{self, Locks, UnlockAttempts};
+use crate::unlocking::{self, LockedManagers, UnlockAttempts};
 
 /// How long the start waits for each worker to connect to the leader. After that the start continues anyway.
 const WORKER_CONNECT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -52,7 +52,7 @@ const REQUEST_QUEUE_LENGTH: usize = 4;
 pub struct EmbeddedCluster {
     clock: EarlierClock,
     is_ready: watch::Receiver<bool>,
-    locks: Locks,
+    locks: LockedManagers,
     router: ControlRouter,
     stop: CancellationToken,
     task: JoinHandle<()>,
@@ -79,7 +79,7 @@ pub(super) struct Cluster {
     pub(super) dir: Box<ClusterDir>,
     pub(super) nodes: Vec<ClusterNode>,
     pub(super) router: ControlRouter,
-    locks: Locks,
+    locks: LockedManagers,
     /// Whether the cluster has a leader, and the workers run.
     is_ready: watch::Sender<bool>,
     requests: mpsc::Receiver<ClusterRequest>,
@@ -142,7 +142,7 @@ impl Cluster {
         connections: ConnectionQueue,
         clock: &Arc<dyn Clock>,
     ) -> Self {
-        let locks = Locks::new(Arc::clone(clock));
+        let locks = LockedManagers::new(Arc::clone(clock));
         // When no manager is available, API calls wait for one, because it is probably just starting. If managers are
         // locked, calls fail at once instead.
         let router = ControlRouter::new(locks.subscribe(), |attempts| !attempts.is_locked(), no_manager_error);
@@ -150,6 +150,7 @@ impl Cluster {
         let (request_sender, requests) = mpsc::channel(REQUEST_QUEUE_LENGTH);
         let lock_api = unlocking::service(locks.clone(), router.clone(), request_sender.clone(), ClusterRequest::Lock);
         let mut services = Routes::new(lock_api);
+        // A demo lets its clients simulate failures, such as a stopped or disconnected node.
         if options.has_faults {
             services = services.add_service(cause_fault::service(request_sender));
         }
@@ -203,7 +204,7 @@ impl Cluster {
                 Ok(()) = lock_changes.changed() => {}
                 // These two never finish. They do their work while the loop waits for one of the events above.
                 never = node_care::unlock_with_stored_keys(&self.router, &self.locks) => match never {},
-                never = node_care::let_workers_run_tasks(&self.router) => match never {},
+                never = node_care::enable_tasks_on_demoted_managers(&self.router) => match never {},
             }
         }
     }
@@ -249,8 +250,8 @@ impl Cluster {
         if *self.is_ready.borrow() || !self.is_true_for_most_managers(|node| !node.is_locked()) {
             return Ok(());
         }
-        if let Some(first_change) = self.dir.first_change.clone() {
-            self.bootstrap(first_change).await?;
+        if let Some(bootstrap_command) = self.dir.first_change.clone() {
+            self.bootstrap(bootstrap_command).await?;
         }
 
         let leader = self.wait_for_leader().await?;
@@ -307,7 +308,7 @@ impl Cluster {
                 self.initialize_on_new_leader(first_change).await?;
             }
             Err(InitializeError::NoQuorum) => return Err(self.no_leader_report()),
-            Err(error) => return Err(explain(&error)),
+            Err(error) => return Err(to_report(&error)),
         }
         self.dir.mark_finished()?;
         self.dir.first_change = None;
@@ -320,7 +321,8 @@ impl Cluster {
         Some((node, manager))
     }
 
-    /// Finishes [`Manager::initialize`] through the current leader, after the first manager has lost its leadership.
+    /// Finishes creating a cluster through the current leader, after the first manager has lost its leadership. As
+    /// [`Manager::initialize`] would, commits `first_change`, which creates the state, then selects the newest format.
     async fn initialize_on_new_leader(&self, first_change: Command) -> Result<(), Report> {
         let leader = self.wait_for_leader().await?;
         // The first manager may have committed the change before it was replaced.

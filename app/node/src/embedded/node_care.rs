@@ -18,9 +18,9 @@ use wardroom_report::Report;
 use super::cluster_node::ClusterNode;
 use crate::daemon::state_dir::IDENTITY_DIR;
 use crate::initial_state::system_actor;
-use crate::reports::explain;
+use crate::reports::to_report;
 use crate::server::control_router::ControlRouter;
-use crate::unlocking::Locks;
+use crate::unlocking::LockedManagers;
 
 /// The pause before a refused command is proposed again.
 const RETRY_PAUSE: Duration = Duration::from_secs(5);
@@ -37,13 +37,13 @@ pub async fn propose(router: &ControlRouter, command: Command) -> Result<(), Rep
             match router.leader().await.proposer().propose(system_actor(), command.clone()).await {
                 Ok(_) => return Ok(()),
                 Err(ProposeError::NotLeader { .. }) => sleep(LEADER_CHANGE_PAUSE).await,
-                Err(error) => return Err(explain(&error)),
+                Err(error) => return Err(to_report(&error)),
             }
         }
     };
     match timeout(ELECTION_TIMEOUT, attempts).await {
         Ok(result) => result,
-        Err(_elapsed) => Err(explain(&ProposeError::NotLeader { leader: None })),
+        Err(_elapsed) => Err(to_report(&ProposeError::NotLeader { leader: None })),
     }
 }
 
@@ -51,7 +51,7 @@ pub async fn propose(router: &ControlRouter, command: Command) -> Result<(), Rep
 ///
 /// After a crash during a change of the unlock key, a manager may need an older key than the one that the user entered.
 /// This waits for such a key to appear in the replicated state of a running manager, and tries each key once.
-pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &Locks) -> Infallible {
+pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &LockedManagers) -> Infallible {
     let mut untried_epochs = locks.needed_epochs();
     if untried_epochs.is_empty() {
         return pending().await;
@@ -94,7 +94,7 @@ pub async fn replace_refused_certificate(
     worker: &ClusterNode,
 ) -> Result<(), Report> {
     let identity_dir = worker.dir.join(IDENTITY_DIR);
-    let (identity, old_certificate) = NodeFiles::identity(&identity_dir).map_err(|error| explain(&error))?;
+    let (identity, old_certificate) = NodeFiles::identity(&identity_dir).map_err(|error| to_report(&error))?;
     // An earlier release could crash during a promotion and leave a worker with a manager's certificate. Pass `None` in
     // that case, which makes the issuer replace the certificate.
     let old_certificate = if identity.role == CertificateRole::Worker { Some(&old_certificate) } else { None };
@@ -103,9 +103,9 @@ pub async fn replace_refused_certificate(
     let random = &*worker.environment.random;
     let replacement =
         issuer::reissue_if_refused(leader, &identity.node_id, CertificateRole::Worker, old_certificate, now_ms, random)
-            .map_err(|error| explain(&error))?;
+            .map_err(|error| to_report(&error))?;
     let Some((files, certificate)) = replacement else { return Ok(()) };
-    files.save(&identity_dir, &KeyStorage::Clear).map_err(|error| explain(&error))?;
+    files.save(&identity_dir, &KeyStorage::Clear).map_err(|error| to_report(&error))?;
 
     let node = NodeId::new(&identity.node_id);
     if !leader.replica().read(|state| state.nodes().contains_key(&node)) {
@@ -119,7 +119,7 @@ pub async fn replace_refused_certificate(
 /// Watches for managers that are demoted to workers, and lets them run tasks. Never returns.
 ///
 /// An embedded cluster creates its managers with `runs_tasks` off, so a demoted one would otherwise stay idle.
-pub async fn let_workers_run_tasks(router: &ControlRouter) -> Infallible {
+pub async fn enable_tasks_on_demoted_managers(router: &ControlRouter) -> Infallible {
     loop {
         let leader = router.leader().await;
         let mut state_changes = leader.replica().subscribe_index();
@@ -138,7 +138,7 @@ pub async fn let_workers_run_tasks(router: &ControlRouter) -> Infallible {
 }
 
 /// Finds a worker whose `runs_tasks` flag is off, and returns a command that turns it on by admitting the node again.
-/// Returns `None` if there is no such worker.
+/// Returns `None` if there is none. Such a worker is a demoted manager: embedded managers are created without the flag.
 fn command_to_enable_tasks(state: &State) -> Option<Command> {
     let token_digest = state.cluster()?.token(Role::Worker).digest;
     let node = state

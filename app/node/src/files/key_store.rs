@@ -16,7 +16,7 @@ use wardroom_report::Report;
 use wardroom_report::private_file::GROUP_AND_OTHERS_ACCESS;
 
 use crate::publish::publish;
-use crate::reports::explain_with;
+use crate::reports::to_report_with_context;
 
 pub const KEYRING: &str = "keyring";
 
@@ -181,7 +181,7 @@ impl KeyStore for DiskKeyStore {
 /// A keyring as it was read from disk.
 pub enum StoredKeyring {
     /// Autolock is off, so the keyring could be decrypted with a key from the same file.
-    Open(Keyring),
+    Decrypted(Keyring),
     /// Autolock is on, so the unlock key is needed to decrypt the keyring.
     Locked(KeyringFile),
 }
@@ -195,7 +195,7 @@ pub fn load(path: &Path, cluster_id: &str, node_id: &str) -> Result<StoredKeyrin
     }
     // For a keyring of another node or cluster, locked or not, `open` returns the error.
     let keyring = Keyring::open(file, cluster_id, node_id).map_err(|error| keyring_report(path, &error))?;
-    Ok(StoredKeyring::Open(keyring))
+    Ok(StoredKeyring::Decrypted(keyring))
 }
 
 /// Reads a locked keyring, and decrypts it with its unlock key.
@@ -210,13 +210,13 @@ fn read_keyring_file(path: &Path) -> Result<KeyringFile, Report> {
 }
 
 fn keyring_report(path: &Path, error: &KeyringError) -> Report {
-    explain_with(&path.display().to_string(), error)
+    to_report_with_context(&path.display().to_string(), error)
 }
 
 /// Whether the manager has no keyring yet, as opposed to having lost it.
 ///
 /// That is the case if the keyring's directory is absent or empty, apart from temporary files of an interrupted write.
-pub fn is_missing(keyring_path: &Path) -> io::Result<bool> {
+pub fn was_never_created(keyring_path: &Path) -> io::Result<bool> {
     let Some(dir) = keyring_path.parent() else { return Ok(true) };
     let entries = match fs::read_dir(dir) {
         Ok(entries) => entries,

@@ -47,7 +47,7 @@ impl KeyFixture {
     fn reopen(&self, key: &UnlockKey) -> OpenManagerKeys {
         let path = self.dir.path().join(KEYRING);
         let keyring = match load(&path, "c1", "n1").unwrap() {
-            StoredKeyring::Open(keyring) => keyring,
+            StoredKeyring::Decrypted(keyring) => keyring,
             StoredKeyring::Locked(_) => unlock(&path, "c1", "n1", key).unwrap(),
         };
         OpenManagerKeys::open(keyring, self.disk(), self.dir.path().to_owned(), Arc::new(OsRandom))
@@ -201,7 +201,7 @@ fn saved(dir: &Path, autolock: bool) -> PathBuf {
 fn a_keyring_that_others_can_read_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = saved(dir.path(), false);
-    assert!(matches!(load(&path, "c1", "n1"), Ok(StoredKeyring::Open(_))));
+    assert!(matches!(load(&path, "c1", "n1"), Ok(StoredKeyring::Decrypted(_))));
     for mode in [0o640, 0o604, 0o620] {
         fs::set_permissions(&path, Permissions::from_mode(mode)).unwrap();
         let report = load(&path, "c1", "n1").err().unwrap();
@@ -213,15 +213,15 @@ fn a_keyring_that_others_can_read_is_refused() {
 fn half_a_keyring_counts_as_missing_but_not_if_there_is_a_log() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("manager/keyring");
-    assert!(is_missing(&path).unwrap());
+    assert!(was_never_created(&path).unwrap());
     fs::create_dir(dir.path().join("manager")).unwrap();
     fs::write(dir.path().join("manager/keyring.tmp"), "hal").unwrap();
-    assert!(is_missing(&path).unwrap());
+    assert!(was_never_created(&path).unwrap());
     fs::write(dir.path().join("manager/wal-1"), "log").unwrap();
-    assert!(!is_missing(&path).unwrap());
+    assert!(!was_never_created(&path).unwrap());
     fs::remove_file(dir.path().join("manager/wal-1")).unwrap();
     fs::write(&path, "keys").unwrap();
-    assert!(!is_missing(&path).unwrap());
+    assert!(!was_never_created(&path).unwrap());
 }
 
 #[test]

@@ -35,12 +35,12 @@ struct LocalManager {
     routes: Option<AxumRouter>,
     /// Cancelled when a demo disconnects this manager from the others. That ends its open calls and streams, so that
     /// clients retry them with another manager.
-    cut_off: CancellationToken,
+    disconnected: CancellationToken,
 }
 
 impl LocalManager {
     fn is_reachable(&self) -> bool {
-        !self.cut_off.is_cancelled()
+        !self.disconnected.is_cancelled()
     }
 
     fn accepts_calls(&self) -> bool {
@@ -51,7 +51,7 @@ impl LocalManager {
 /// The manager to which a call is sent. See [`LocalManager`] for the fields.
 struct CallTarget {
     routes: AxumRouter,
-    cut_off: CancellationToken,
+    disconnected: CancellationToken,
 }
 
 /// Passes calls of the Control API to a manager of this process. Clones route to the same managers.
@@ -65,35 +65,35 @@ pub struct ControlRouter {
     node: Arc<str>,
     /// Produces the error for a call that no manager can take. If a manager may be about to start, it first waits up to
     /// `START_TIMEOUT`.
-    no_manager_error: Arc<dyn Fn() -> BoxFuture<'static, Refusal> + Send + Sync>,
+    wait_then_build_error: Arc<dyn Fn() -> BoxFuture<'static, Refusal> + Send + Sync>,
 }
 
 impl ControlRouter {
     /// Creates a router that has no manager yet. Its node has an empty name; [`Self::for_node`] sets another.
     ///
     /// The arguments decide what happens to a call while no manager is available. The call waits, for a limited time,
-    /// as long as `is_transient` is true for the current `state`. It then fails with the error from `error_for_state`.
+    /// as long as `manager_may_start` is true for `state`. It then fails with the error from `error_for_state`.
     pub fn new<S: Send + Sync + 'static>(
         state: watch::Receiver<S>,
-        is_transient: fn(&S) -> bool,
+        manager_may_start: fn(&S) -> bool,
         error_for_state: fn(&S) -> Refusal,
     ) -> Self {
-        let no_manager_error = Arc::new(move || {
+        let wait_then_build_error = Arc::new(move || {
             let mut state = state.clone();
             async move {
                 // Ignore a timeout or a closed channel. Either way, the error describes the latest state.
-                let _ = tokio::time::timeout(START_TIMEOUT, state.wait_for(|state| !is_transient(state))).await;
+                let _ = tokio::time::timeout(START_TIMEOUT, state.wait_for(|state| !manager_may_start(state))).await;
                 error_for_state(&state.borrow())
             }
             .boxed()
         });
-        Self { managers: watch::Sender::default(), node: "".into(), no_manager_error }
+        Self { managers: watch::Sender::default(), node: "".into(), wait_then_build_error }
     }
 
-    /// Waits for a limited time until the process is no longer in a transient state, such as starting.
-    pub async fn wait_until_settled(&self) {
+    /// Waits for a limited time, as long as a manager of this process may be about to start.
+    pub async fn wait_while_starting(&self) {
         // Producing the error includes exactly this wait. The error itself is not needed.
-        (self.no_manager_error)().await;
+        (self.wait_then_build_error)().await;
     }
 
     /// Returns a clone of this router that adds and removes the manager of `node`.
@@ -130,7 +130,7 @@ impl ControlRouter {
                 node: Arc::clone(&self.node),
                 manager,
                 routes,
-                cut_off: CancellationToken::new(),
+                disconnected: CancellationToken::new(),
             });
         });
     }
@@ -141,9 +141,9 @@ impl ControlRouter {
         self.managers.send_modify(|managers| {
             for entry in managers.iter_mut().filter(|entry| entry.node == self.node) {
                 if is_reachable {
-                    entry.cut_off = CancellationToken::new();
+                    entry.disconnected = CancellationToken::new();
                 } else {
-                    entry.cut_off.cancel();
+                    entry.disconnected.cancel();
                 }
             }
         });
@@ -194,7 +194,7 @@ impl ControlRouter {
             if let Some(routes) = &entry.routes
                 && entry.is_reachable()
             {
-                return Some(CallTarget { routes: routes.clone(), cut_off: entry.cut_off.clone() });
+                return Some(CallTarget { routes: routes.clone(), disconnected: entry.disconnected.clone() });
             }
         }
         None
@@ -210,7 +210,7 @@ impl ControlRouter {
             // manager is removed again in between.
             Ok(_) = managers.wait_for(|entries| entries.iter().any(LocalManager::accepts_calls)) => Refusal::stopping(),
             // This future waits as long as a manager may be starting, and has the timeout.
-            refusal = (self.no_manager_error)() => refusal,
+            refusal = (self.wait_then_build_error)() => refusal,
         };
         self.current_target().ok_or(refusal)
     }
@@ -218,11 +218,11 @@ impl ControlRouter {
 
 /// Sends a call to a manager. If the manager is cut off from the others, the call fails or its response stream ends.
 async fn forward_call(target: CallTarget, request: Request<AxumBody>) -> Result<Response<AxumBody>, Infallible> {
-    let CallTarget { mut routes, cut_off } = target;
+    let CallTarget { mut routes, disconnected } = target;
     tokio::select! {
         biased;
-        Ok(response) = routes.call(request) => Ok(response.map(|body| end_body_on_cancel(body, cut_off))),
-        () = cut_off.cancelled() => {
+        Ok(response) = routes.call(request) => Ok(response.map(|body| end_body_on_cancel(body, disconnected))),
+        () = disconnected.cancelled() => {
             let message = "this manager can no longer reach the other managers: repeat the command";
             Ok(tonic::Status::unavailable(message).into_http())
         }

@@ -22,7 +22,8 @@ const MARKER_FILE: &str = "has-roles";
 const UNRESTRICTED_METHODS: [&str; 3] =
     ["/wardroom.v1.Daemon/Info", "/wardroom.v1.Lock/GetLock", "/wardroom.v1.Lock/Unlock"];
 
-/// Wraps the daemon's own services, so that each call is checked with [`authorize`] first.
+/// Wraps the daemon's own services, so that [`authorize`] first checks the role of a user who has access through the
+/// socket's Unix group. While no manager runs, it relies on a marker file that exists if not all of them are admins.
 pub fn with_role_check(services: Routes, router: ControlRouter, manager_dir: &Path) -> Routes {
     let marker = manager_dir.join(MARKER_FILE);
     let role_check = middleware::from_fn(move |mut request: Request, next: Next| {

@@ -18,6 +18,7 @@ const FILE: &str = "unix-users.json";
 /// The user id of each account that has a role. The id is `None` if the account was never seen on this machine.
 type UidsByName = BTreeMap<String, Option<u32>>;
 
+/// Reads the recorded user ids of the Unix accounts that have a role. They reveal if such an account is renamed.
 fn read_uids(manager_dir: &Path) -> io::Result<UidsByName> {
     match std::fs::read(manager_dir.join(FILE)) {
         Ok(bytes) => Ok(serde_json::from_slice(&bytes)?),
@@ -76,8 +77,8 @@ pub async fn keep_uids_recorded(replica: Replica, manager_dir: PathBuf) {
     }
 }
 
-/// Looks up the user id of each name, and updates the file. A name that no longer exists on this machine keeps its last
-/// id, and one that never existed is recorded without an id.
+/// Records the user id of each Unix account in `names`, so that a later rename can be detected. A name that no longer
+/// exists on this machine keeps its last id, and one that never existed is recorded without an id.
 fn record_uids(manager_dir: &Path, names: Vec<String>, look_up_uid: impl Fn(&str) -> Option<u32>) -> io::Result<()> {
     let old_uids = read_uids(manager_dir)?;
     let mut uids = old_uids.clone();

@@ -51,24 +51,26 @@ pub fn find_read_only_group() -> Option<SocketGroup> {
 /// A bound socket. Its file is removed when this is dropped.
 pub struct Socket {
     listener: UnixListener,
-    admission: Admission,
+    access_policy: AccessPolicy,
     file: SocketFile,
 }
 
 /// Who may connect, besides root and the user of this process.
 #[derive(Clone)]
-struct Admission {
+struct AccessPolicy {
     group: Option<SocketGroup>,
     /// The manager's directory, which holds the file that maps Unix user names to ids. If this is set, an account that
     /// was renamed after it got a role is refused.
     manager_dir: Option<PathBuf>,
 }
 
-impl Admission {
+impl AccessPolicy {
     /// Identifies the user of a connection, and fails if that user has no access. This can block, because the name
     /// service may be on another machine.
     fn authenticate(&self, peer: UCred) -> io::Result<LocalUser> {
         let user = LocalUser::authorize(peer, self.group.as_ref())?;
+        // Roles are assigned by user name, so a member of the socket's group could escape a role by being renamed.
+        // `manager_dir` holds the earlier names, and is only set for the sockets that need this check.
         if user.is_admitted_by_group
             && let Some(manager_dir) = &self.manager_dir
         {
@@ -128,29 +130,29 @@ pub fn bind(path: &Path, group: Option<SocketGroup>) -> io::Result<Socket> {
     }
     let mode = if group.is_none() { 0o600 } else { 0o660 };
     fs::set_permissions(path, Permissions::from_mode(mode))?;
-    Ok(Socket { listener, admission: Admission { group, manager_dir: None }, file })
+    Ok(Socket { listener, access_policy: AccessPolicy { group, manager_dir: None }, file })
 }
 
 impl Socket {
     /// Makes the socket refuse accounts that were renamed after they got a role.
     #[must_use]
     pub fn refusing_renamed_users(mut self, manager_dir: PathBuf) -> Self {
-        self.admission.manager_dir = Some(manager_dir);
+        self.access_policy.manager_dir = Some(manager_dir);
         self
     }
 
     /// Sends the connections of users with access to `incoming`. Returns the socket's file, which must be kept as long
     /// as the socket is in use.
     pub fn serve(self, incoming: mpsc::Sender<LocalConnection>) -> SocketFile {
-        tokio::spawn(accept_connections(self.listener, self.admission, incoming));
+        tokio::spawn(accept_connections(self.listener, self.access_policy, incoming));
         self.file
     }
 }
 
 /// Sends a connection to `sender` if its user has access, and refuses it otherwise.
-async fn admit_connection(stream: UnixStream, admission: Admission, sender: mpsc::Sender<LocalConnection>) {
+async fn admit_connection(stream: UnixStream, access_policy: AccessPolicy, sender: mpsc::Sender<LocalConnection>) {
     let Ok(peer) = stream.peer_cred() else { return };
-    let Ok(user) = tokio::task::spawn_blocking(move || admission.authenticate(peer)).await else { return };
+    let Ok(user) = tokio::task::spawn_blocking(move || access_policy.authenticate(peer)).await else { return };
     match user {
         Ok(user) => {
             // This only fails if the server has stopped.
@@ -175,7 +177,11 @@ async fn refuse_calls(stream: UnixStream, status: Status) {
 }
 
 /// Accepts connections until the receiver of `sender` is closed.
-async fn accept_connections(listener: UnixListener, admission: Admission, sender: mpsc::Sender<LocalConnection>) {
+async fn accept_connections(
+    listener: UnixListener,
+    access_policy: AccessPolicy,
+    sender: mpsc::Sender<LocalConnection>,
+) {
     loop {
         let accepted = tokio::select! {
             biased;
@@ -184,7 +190,7 @@ async fn accept_connections(listener: UnixListener, admission: Admission, sender
         };
         match accepted {
             Ok((stream, _)) => {
-                tokio::spawn(admit_connection(stream, admission.clone(), sender.clone()));
+                tokio::spawn(admit_connection(stream, access_policy.clone(), sender.clone()));
             }
             Err(error) => {
                 tracing::warn!(%error, "a local connection failed");

@@ -92,12 +92,15 @@ impl UnlockAttempts {
             return self.add_share(text, now_ms);
         }
         let key = UnlockKey::parse(text).map_err(|_| malformed_key_error())?;
-        self.check_unlock_key(key, "with the key", now_ms).map(Some)
+        let method_for_audit_log = "with the key";
+        self.check_unlock_key(key, method_for_audit_log, now_ms).map(Some)
     }
 
-    /// Adds a share to the collected ones. Returns the key once there are enough shares, and `None` until then.
+    /// Adds a share (one part of a split unlock key) to the collected ones. Returns the key once there are enough
+    /// shares, and `None` until then.
     fn add_share(&mut self, text: &str, now_ms: i64) -> Result<Option<AcceptedKey>, Refusal> {
         let share = Share::parse(text).map_err(|error| Refusal::invalid(error.to_string()))?;
+        // Shares and keyrings both identify their unlock key by its sequence number (epoch) and a short check value.
         let is_for_needed_key = self
             .keyrings
             .iter()

@@ -1,10 +1,10 @@
 //! Unlocks the managers of this process, with an unlock key, with shares (parts of a split key) or with a systemd
 //! credential.
 //!
-//! All nodes of a process share one [`Locks`], so entering a key once unlocks every manager that uses it.
+//! All nodes of a process share one [`LockedManagers`], so entering a key once unlocks every manager that uses it.
 //!
 //! ```text
-//! Lock API, systemd_credential ─> Locks ─> attempt (malformed, wrong, too early, share, key) ─> the locked nodes
+//! Lock API, systemd_credential ─> LockedManagers ─> attempt (malformed, wrong, too early, share, key) ─> the nodes
 //! ```
 
 mod attempt;
@@ -43,14 +43,14 @@ const AUDIT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The locked managers of this process, and the attempts to unlock them. Clones share the same state.
 #[derive(Clone)]
-pub struct Locks {
+pub struct LockedManagers {
     attempts: watch::Sender<UnlockAttempts>,
     clock: Arc<dyn Clock>,
 }
 
-/// A guard that keeps a manager listed as locked in `Locks`. Dropping it removes the manager from the list.
+/// A guard that keeps a manager listed as locked in `LockedManagers`. Dropping it removes the manager from the list.
 pub struct LockRegistration {
-    locks: Locks,
+    locks: LockedManagers,
     node_id: String,
 }
 
@@ -60,7 +60,7 @@ impl Drop for LockRegistration {
     }
 }
 
-impl Locks {
+impl LockedManagers {
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self { attempts: watch::Sender::default(), clock }
     }
@@ -147,14 +147,15 @@ impl Locks {
         join_all(requests).await.into_iter().collect()
     }
 
-    /// Tries each line of the systemd credential as a key or share. Stops at the first error, or when no manager is
-    /// locked any more.
+    /// Tries each line of the systemd credential as an unlock key, or as a share (one part of a split key). Stops at
+    /// the first error, or when no manager is locked any more.
     pub async fn try_credential(&self, lines: Vec<SecretBytes>) {
         for line in lines {
             if !self.is_locked() {
                 return;
             }
-            if let Err(refusal) = self.unlock(&line, system_actor(), "by the systemd credential, ").await {
+            let audit_prefix = "by the systemd credential, ";
+            if let Err(refusal) = self.unlock(&line, system_actor(), audit_prefix).await {
                 tracing::error!(%refusal, "the systemd credential is not a valid unlock key: the manager stays locked");
                 return;
             }
@@ -164,7 +165,8 @@ impl Locks {
         }
     }
 
-    /// Deletes each set of shares when it expires. Returns when no shares are left.
+    /// Erases the shares (parts of a split unlock key) that users have entered, as they expire. Returns when none are
+    /// left.
     async fn expire_shares(self) {
         while let Some(expiry_ms) = self.next_share_expiry_ms() {
             sleep_during(&*self.clock, i64::MIN..expiry_ms).await;
@@ -192,7 +194,7 @@ pub async fn audit_lock(manager: &Manager, actor: Actor, hostnames: &[&str]) {
 /// Returns the Lock API for the local socket, which also works while the managers are locked. To lock them, the service
 /// builds a request with `build_lock_request` and sends it to `requests`.
 pub fn service<R: Send + 'static>(
-    locks: Locks,
+    locks: LockedManagers,
     router: ControlRouter,
     requests: mpsc::Sender<R>,
     build_lock_request: fn(Actor, Reply<()>) -> R,
@@ -203,7 +205,7 @@ pub fn service<R: Send + 'static>(
 /// Implements the Lock gRPC API. `R` is the type of the request that asks the managers' owner to lock them:
 /// `DaemonRequest` for a daemon, and `ClusterRequest` for an embedded cluster.
 struct LockService<R> {
-    locks: Locks,
+    locks: LockedManagers,
     router: ControlRouter,
     requests: mpsc::Sender<R>,
     build_lock_request: fn(Actor, Reply<()>) -> R,
@@ -216,7 +218,7 @@ impl<R> LockService<R> {
         // The cluster id is empty until the state directory has been read, and on a machine that is in no cluster.
         let may_be_starting = !status.locked && status.cluster_id.is_empty();
         if may_be_starting {
-            self.router.wait_until_settled().await;
+            self.router.wait_while_starting().await;
         }
     }
 }
@@ -230,6 +232,7 @@ impl<R: Send + 'static> Lock for LockService<R> {
 
     async fn unlock(&self, request: Request<v1::UnlockRequest>) -> Result<Response<v1::LockStatus>, Status> {
         self.wait_until_started().await;
+        // A locked manager cannot look up roles, so the caller is recorded by name only.
         let actor = actor_without_role(&request).unwrap_or_else(system_actor);
         let key = SecretBytes::new(request.into_inner().key.unwrap_or_default().take());
 

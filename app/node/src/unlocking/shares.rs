@@ -81,7 +81,8 @@ impl Shares {
         }
     }
 
-    /// Returns the progress of the set that got a share most recently, or zeros if there is none or it has expired.
+    /// Returns how many shares of a split unlock key were entered, and how many are needed. If the shares come from
+    /// several splits, this is about the one that got a share last. Returns zeros if there is none or it has expired.
     pub fn progress(&self, now_ms: i64) -> ShareProgress {
         match self.sets.last() {
             Some(set) if now_ms < set.expiry_ms() => {

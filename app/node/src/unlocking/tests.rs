@@ -11,7 +11,7 @@ use wardroom_ca::{Clock, ManualClock};
 use wardroom_keys::{Keyring, KeyringFile, MasterKey, SecretBytes, SeededRandom, Share, UnlockKey, split};
 
 use super::attempt::{LockedKeyring, Throttle, UnlockAttempts};
-use super::{Locks, system_actor};
+use super::{LockedManagers, system_actor};
 use crate::refusal::Refusal;
 
 fn key(seed: u64) -> UnlockKey {
@@ -141,7 +141,7 @@ fn incomplete_shares_expire() {
 #[tokio::test]
 async fn expired_shares_are_deleted_by_a_timer() {
     let clock = Arc::new(ManualClock::new(0));
-    let locks = Locks::new(Arc::<ManualClock>::clone(&clock) as Arc<dyn Clock>);
+    let locks = LockedManagers::new(Arc::<ManualClock>::clone(&clock) as Arc<dyn Clock>);
     let registration = locks.add(locked_keyring(1, &key(1), 2));
     let has_shares = || locks.subscribe().borrow().shares.next_expiry_ms().is_some();
     locks.unlock(&shares(1, 2)[0], system_actor(), "").await.unwrap();

@@ -21,7 +21,7 @@ use crate::files::manifest::{Manifest, NO_RAFT_ID, NodeRole, Phase};
 use crate::initial_state::{random_id, system_actor};
 use crate::messages;
 use crate::refusal::Refusal;
-use crate::reports::explain;
+use crate::reports::to_report;
 use crate::requests::Restore;
 
 /// How long to wait for the sole manager of a recovered cluster to elect itself as leader.
@@ -109,7 +109,7 @@ impl Supervisor {
         let dependencies = self.environment.dependencies(&self.state_dir)?;
         force_new_cluster(&config, keys.keyring(), &dependencies, NewClusterSource::Survivor)
             .await
-            .map_err(|error| explain(&error))?;
+            .map_err(|error| to_report(&error))?;
 
         let tls = self.require_member()?.tls.clone();
         let manager = self.environment.start_manager(&self.state_dir, manifest, &keys, &tls).await?;
@@ -164,7 +164,7 @@ impl Supervisor {
         let Some(cluster) = manager.replica().read(|state| state.cluster().cloned()) else {
             return Err(Refusal::failure("this manager has no cluster state"));
         };
-        let root = manager.root(&cluster).map_err(|error| explain(&error))?;
+        let root = manager.root(&cluster).map_err(|error| to_report(&error))?;
 
         let encrypted_secret = &cluster.token(Role::Worker).encrypted_secret;
         let secret = self
@@ -172,7 +172,7 @@ impl Supervisor {
             .keyring()
             .master_key()
             .decrypt_join_secret(cluster.id.as_str(), Role::Worker.as_str(), encrypted_secret)
-            .map_err(|error| explain(&error))?;
+            .map_err(|error| to_report(&error))?;
         JoinToken::from_parts(root.certificate_der(), secret).map_err(|error| Refusal::failure(error.to_string()))
     }
 
@@ -189,7 +189,7 @@ impl Supervisor {
             return Err(Refusal::wrong_state(messages::RESTORE_ELSEWHERE));
         }
         self.state_dir.check_empty()?;
-        let addresses = Addresses::resolve(&restore.head.listen, &restore.head.advertise, ListenPort::Free)?;
+        let addresses = Addresses::resolve(&restore.head.listen, &restore.head.advertise, ListenPort::ChooseFree)?;
 
         let key = backup_key(restore.head)?;
         let file = restore.file;
@@ -242,9 +242,9 @@ impl Supervisor {
         let config = environment.manager_config(&manifest);
         let dependencies = environment.dependencies(&self.state_dir)?;
         let source = NewClusterSource::State(Box::new(backup.state));
-        force_new_cluster(&config, keys.keyring(), &dependencies, source).await.map_err(|error| explain(&error))?;
+        force_new_cluster(&config, keys.keyring(), &dependencies, source).await.map_err(|error| to_report(&error))?;
 
-        let root = decrypt_root(&master_key, &cluster).map_err(|error| explain(&error))?;
+        let root = decrypt_root(&master_key, &cluster).map_err(|error| to_report(&error))?;
         let manager = self.start_first_manager(&manifest, &keys, &Issuer::new(root, &cluster)).await?;
         self.remove_other_managers(&manager, &manifest, actor).await?;
         tracing::warn!(cluster = manifest.cluster_id, index = response.index, "a cluster was restored from a backup");
@@ -274,7 +274,8 @@ fn unusable_backup_error(problem: &str) -> Refusal {
     Refusal::failure(format!("{problem}: use another backup"))
 }
 
-/// Returns the passphrase or the age identity that decrypts the backup. The request must contain exactly one of them.
+/// Returns the passphrase or the private key of the `age` tool (an identity) that decrypts the backup. `head`, the
+/// options of the restore request, must contain exactly one of them.
 fn backup_key(mut head: v1::RestoreHead) -> Result<BackupKey, Refusal> {
     let passphrase = head.passphrase.take().map(|mut passphrase| SecretBytes::new(passphrase.take()));
     let identity = head.identity.take().map(|mut identity| SecretBytes::new(identity.take()));

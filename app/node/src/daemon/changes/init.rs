@@ -27,7 +27,7 @@ use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::initial_state::{new_cluster, new_node, random_id};
 use crate::messages;
 use crate::refusal::Refusal;
-use crate::reports::explain;
+use crate::reports::to_report;
 
 const DEFAULT_CLUSTER_NAME: &str = "default";
 
@@ -50,17 +50,17 @@ pub struct RequestedAddresses {
 #[derive(Clone, Copy)]
 pub enum ListenPort {
     /// Choose a free port, for a new node. A worker does not listen, but gets a port in case it is promoted to manager.
-    Free,
+    ChooseFree,
     /// Keep the port of an existing node. We do not check that it is free, because the node's own manager may be using
     /// it.
-    Current(u16),
+    Keep(u16),
 }
 
 impl ListenPort {
     pub fn from_manifest(manifest: &Manifest) -> Self {
         match manifest.listen.parse::<SocketAddr>() {
-            Ok(listen) => Self::Current(listen.port()),
-            Err(_) => Self::Current(PORT),
+            Ok(listen) => Self::Keep(listen.port()),
+            Err(_) => Self::Keep(PORT),
         }
     }
 }
@@ -71,10 +71,10 @@ impl RequestedAddresses {
         let interfaces = address::list_interfaces()
             .map_err(|error| Refusal::failure(format!("cannot list the addresses of this machine: {error}")))?;
         let listen = match port {
-            ListenPort::Free => {
+            ListenPort::ChooseFree => {
                 address::resolve_free_listen(listen_arg, advertise_arg, &interfaces, address::is_taken)?
             }
-            ListenPort::Current(port) => address::resolve_listen(listen_arg, port, &interfaces)?,
+            ListenPort::Keep(port) => address::resolve_listen(listen_arg, port, &interfaces)?,
         };
         let advertise = if !advertise_arg.is_empty() {
             Some(address::resolve_advertise(advertise_arg, listen, &interfaces)?)
@@ -133,9 +133,10 @@ impl Supervisor {
             return self.force_new_cluster(&request, actor).await;
         }
 
+        // This machine is in no cluster, so `--force-new-cluster` makes no difference.
         self.state_dir.check_empty()?;
         validate::hostname(&self.environment.hostname).map_err(|refusal| Refusal::invalid(refusal.to_string()))?;
-        let addresses = Addresses::resolve(&request.listen, &request.advertise, ListenPort::Free)?;
+        let addresses = Addresses::resolve(&request.listen, &request.advertise, ListenPort::ChooseFree)?;
         let result = self.create_cluster(&request, &addresses, actor).await;
         if result.is_err() {
             self.undo_creation().await;
@@ -160,7 +161,8 @@ impl Supervisor {
         let manifest = addresses.first_manager_manifest(cluster_id, node_id, raft_id);
         self.state_dir.save_manifest(&manifest)?;
 
-        let root = Root::create(&manifest.cluster_id, &*environment.clock, random).map_err(|error| explain(&error))?;
+        let root =
+            Root::create(&manifest.cluster_id, &*environment.clock, random).map_err(|error| to_report(&error))?;
         let master_key = MasterKey::generate(random);
         let name = if request.name.is_empty() { DEFAULT_CLUSTER_NAME } else { &request.name };
         let (mut cluster, worker_token) = new_cluster(&root, &master_key, name, now_ms, random);
@@ -207,7 +209,7 @@ impl Supervisor {
         let now_ms = self.environment.clock.now_ms();
         let (files, _) = issuer
             .issue(&manifest.node_id, wardroom_ca::Role::Manager, now_ms, &*self.environment.random)
-            .map_err(|error| explain(&error))?;
+            .map_err(|error| to_report(&error))?;
         self.state_dir.save_files(&files, Some(keys))?;
 
         let tls = self.environment.tls(&files)?;
@@ -263,6 +265,7 @@ impl Supervisor {
         let encrypted = master_key.encrypt_unlock_key(&*self.environment.random, keyring.cluster(), epoch, &key);
         let unlock_key = Some(NewUnlockKey { epoch, check: key.check(), encrypted: encrypted.into() });
 
+        // No client can change the cluster's settings yet, so the command names no `expected` version of them.
         self.propose(manager, actor, Command::SetLock { autolock: true, unlock_key, expected: None }).await?;
         self.propose(manager, actor, Command::ConfirmUnlockKey { epoch }).await?;
         Ok(v1::Confidential::new(key.text().expose().to_vec()))
@@ -301,8 +304,9 @@ fn first_keyring(
         return Keyring::create(random, cluster_id, node_id, master_key, now_ms);
     }
     let unlock_key = UnlockKey::generate(random);
-    // The first epoch is reserved for the unlock key that managers store unencrypted while autolock is off.
+    // Unlock keys are numbered by epoch. The first is the key that managers store unencrypted while autolock is off.
     let epoch = FIRST_UNLOCK_KEY + 1;
+    // Unlike `create`, `join` takes the unlock key instead of generating one.
     let mut keyring = Keyring::join(random, cluster_id, node_id, master_key, &unlock_key, epoch, now_ms);
     keyring.set_autolock(true);
     keyring
@@ -310,8 +314,8 @@ fn first_keyring(
 
 /// Creates the keyring for a manager that is restored from a backup.
 ///
-/// The keyring uses the newest confirmed unlock key in the backup's `state`, if there is one. Autolock is turned on if
-/// that state requires it.
+/// If the backup's `state` has a confirmed unlock key, `Keyring::join` builds the keyring around that key. Otherwise
+/// `Keyring::create` generates one. Autolock is turned on if that state requires it.
 pub fn restored_keyring(
     manifest: &Manifest,
     master_key: &MasterKey,
@@ -325,7 +329,7 @@ pub fn restored_keyring(
     let (epoch, Some(encrypted)) = state.keys().confirmed_unlock_key() else {
         return Ok(Keyring::create(random, cluster_id, node_id, master_key, now_ms));
     };
-    let unlock_key = master_key.decrypt_unlock_key(cluster_id, epoch, encrypted).map_err(|error| explain(&error))?;
+    let unlock_key = master_key.decrypt_unlock_key(cluster_id, epoch, encrypted).map_err(|error| to_report(&error))?;
     let mut keyring = Keyring::join(random, cluster_id, node_id, master_key, &unlock_key, epoch, now_ms);
     keyring.set_autolock(state.disks_need_unlock_key());
     Ok(keyring)

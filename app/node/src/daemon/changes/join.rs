@@ -22,7 +22,7 @@ use crate::files::key_store::OpenManagerKeys;
 use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::messages;
 use crate::refusal::{Refusal, Reply};
-use crate::reports::explain;
+use crate::reports::to_report;
 use crate::requests::NodeEvent;
 
 /// How long the `join` command waits for the node to become active. After that the node keeps trying in the background.
@@ -84,9 +84,11 @@ impl Supervisor {
             availability: request.availability,
             runs_tasks: true,
             version: VERSION.to_owned(),
+            // Only a runner in a CI job sends an identity token.
             identity: None,
         };
-        let tls = JoinTls::new(token.pin(), self.environment.clock.clone());
+        let root_certificate_hash = token.pin();
+        let tls = JoinTls::new(root_certificate_hash, self.environment.clock.clone());
         // A node that rejoins may only join the cluster that it already belongs to. `join` makes this check on the
         // manager's root certificate before it sends the token.
         let check_root = |root_pem: &str| if is_rejoin { self.check_own_cluster(root_pem) } else { Ok(()) };
@@ -128,11 +130,11 @@ impl Supervisor {
         old_manifest: Option<&Manifest>,
     ) -> Result<(JoinAddresses, KeyRequest), Refusal> {
         if let Some(manifest) = old_manifest {
-            let key_request = KeyRequest::with_key(self.load_own_files()?.key).map_err(|error| explain(&error))?;
+            let key_request = KeyRequest::with_key(self.load_own_files()?.key).map_err(|error| to_report(&error))?;
             let addresses = JoinAddresses { listen: manifest.listen.clone(), advertise: manifest.advertise.clone() };
             return Ok((addresses, key_request));
         }
-        let addresses = JoinAddresses::resolve(&request.listen, &request.advertise, ListenPort::Free)?;
+        let addresses = JoinAddresses::resolve(&request.listen, &request.advertise, ListenPort::ChooseFree)?;
         let key_request = self.state_dir.joining_key(&*self.environment.random)?;
         Ok((addresses, key_request))
     }
@@ -240,6 +242,7 @@ impl Supervisor {
 fn admission_error(failure: CallFailure) -> Refusal {
     match failure {
         CallFailure::Refused(status) => Refusal::from(status),
+        // The server could not prove that it manages the cluster that the token is for, so repeating would not help.
         CallFailure::Unanswered(Obstacle::Unverified | Obstacle::OtherRoot, reason) => Refusal::wrong_state(reason),
         other => Refusal::unreachable(format!("{other}. Nothing was changed on this machine; repeat the same command")),
     }
@@ -254,7 +257,7 @@ mod tests {
     #[test]
     fn the_advertise_address_is_given_or_detected_by_the_managers() {
         let address = |listen, advertise| {
-            JoinAddresses::resolve(listen, advertise, ListenPort::Current(2377)).map(|addresses| addresses.advertise)
+            JoinAddresses::resolve(listen, advertise, ListenPort::Keep(2377)).map(|addresses| addresses.advertise)
         };
         assert_eq!(address("", "").unwrap(), ":2377", "the managers see where the call comes from");
         assert_eq!(address("0.0.0.0:4000", "").unwrap(), ":4000");

@@ -15,7 +15,7 @@ use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::messages::{self, ManagerCounts};
 use crate::refusal::Refusal;
-use crate::reports::explain;
+use crate::reports::to_report;
 
 /// How long a leaving node waits for a manager to confirm its departure. After that it leaves anyway, because the
 /// cluster may no longer exist.
@@ -31,7 +31,7 @@ impl Supervisor {
             self.state_dir.save_manifest(&manifest)?;
         }
 
-        self.announce_and_stop().await;
+        self.notify_managers_and_stop().await;
         if let Err(report) = self.wipe_node(&manifest) {
             let refusal = Refusal::from(report);
             let reason = format!("{}. Then run `wardroom swarm leave` again", refusal.text);
@@ -65,7 +65,7 @@ impl Supervisor {
     ///
     /// The tasks end first, so that the managers learn that their secrets are erased while they still accept reports
     /// from this node.
-    async fn announce_and_stop(&mut self) {
+    async fn notify_managers_and_stop(&mut self) {
         self.router.remove_manager();
         self.end_tasks().await;
         let Node::Member(member) = &mut self.node else { return };
@@ -122,7 +122,7 @@ impl Supervisor {
     /// Erases the node's keys on disk, and its tasks' secrets in memory. Both are attempted, even if the first fails.
     fn erase_keys_and_secrets(&self, manifest: &Manifest) -> Result<(), Report> {
         let keys_result = self.state_dir.wipe_keys().map_err(|error| self.state_dir_error(&error));
-        let secrets_result = self.environment.host(manifest).end_tasks().map_err(|error| explain(&error));
+        let secrets_result = self.environment.host(manifest).end_tasks().map_err(|error| to_report(&error));
         keys_result.and(secrets_result)
     }
 }

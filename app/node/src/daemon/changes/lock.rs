@@ -16,7 +16,7 @@ impl Supervisor {
     /// Puts the node into the locked state, in which it waits for the key that decrypts the keyring `file`. Tasks from
     /// an earlier run keep running if they can be adopted after the unlock, and the others are ended.
     pub fn enter_locked_state(&mut self, manifest: Manifest, certificate_not_after_ms: i64, file: KeyringFile) {
-        let kept_tasks = self.environment.keep_adoptable_tasks(&manifest);
+        let surviving_tasks = self.environment.end_unadoptable_tasks(&manifest);
         tracing::warn!(
             epoch = file.kek_epoch,
             "this manager is locked: run `wardroom swarm unlock` with the unlock key of that epoch"
@@ -24,7 +24,7 @@ impl Supervisor {
         let hostname = self.environment.hostname.clone();
         let keyring = LockedKeyring { hostname, file, supervisor: self.request_sender() };
         let registration = self.environment.locks.add(keyring);
-        self.node = Node::Locked { manifest, certificate_not_after_ms, kept_tasks, _registration: registration };
+        self.node = Node::Locked { manifest, certificate_not_after_ms, surviving_tasks, _registration: registration };
     }
 
     /// Decrypts the keyring with `key` and starts the node, whose manager then records the unlock in the audit log.
@@ -97,7 +97,7 @@ impl Supervisor {
         // locked or unreadable, lock anyway with the copy from memory: the user can repair the file before unlocking.
         let encrypted_keyring = match self.load_keyring(&manifest) {
             Ok(Some(StoredKeyring::Locked(keyring_on_disk))) => keyring_on_disk,
-            Ok(None | Some(StoredKeyring::Open(_))) => keyring_from_memory,
+            Ok(None | Some(StoredKeyring::Decrypted(_))) => keyring_from_memory,
             Err(report) => {
                 tracing::error!(%report, "the keyring of this manager cannot be read; repair it before you unlock");
                 keyring_from_memory

@@ -33,7 +33,7 @@ impl Supervisor {
             }
             Err(failure) => {
                 // The call may have failed because the certificate with which it was made is not valid.
-                self.replace_invalid_certificate();
+                self.self_issue_if_outside_validity();
                 Err(Report::failure(failure.to_string()))
             }
         };
@@ -46,10 +46,10 @@ impl Supervisor {
     }
 
     /// If this node is a manager whose certificate has expired or is not valid yet, it issues itself a new one.
-    fn replace_invalid_certificate(&mut self) {
+    fn self_issue_if_outside_validity(&mut self) {
         let Node::Member(member) = &self.node else { return };
         if !member.tls.certificate_info().is_valid_at(self.environment.clock.now_ms()) {
-            self.replace_refused_certificate();
+            self.self_issue_if_refused();
         }
     }
 
@@ -59,7 +59,7 @@ impl Supervisor {
     fn finish_renewal(&mut self) {
         // The new certificate may look invalid on this machine if the issuing manager's clock is far from ours. Asking
         // again would give the same result, so a manager issues one for itself instead.
-        self.replace_invalid_certificate();
+        self.self_issue_if_outside_validity();
 
         let Node::Member(member) = &mut self.node else { return };
         member.schedule_renewal(&self.environment);

@@ -16,7 +16,7 @@ impl Supervisor {
     /// Resumes the node in the state directory, if there is one, and publishes its first status.
     pub async fn resume(&mut self) -> Result<(), Report> {
         if let Some(mut manifest) = Manifest::read(self.state_dir.dir())? {
-            self.apply_new_advertise(&mut manifest)?;
+            self.apply_advertise_option(&mut manifest)?;
             self.resume_phase(manifest).await?;
         }
         self.publish_status();
@@ -26,6 +26,7 @@ impl Supervisor {
     /// Continues where the last run has stopped: starts the node, or cleans up after an interrupted change.
     async fn resume_phase(&mut self, manifest: Manifest) -> Result<(), Report> {
         match manifest.phase {
+            // A half-created cluster is deleted, like a node that was in the middle of leaving.
             Phase::Founding | Phase::Leaving => {
                 tracing::warn!("undoing a change that the last run did not finish");
                 self.wipe_node(&manifest)?;
@@ -36,6 +37,7 @@ impl Supervisor {
                 tracing::warn!("this machine has not finished joining; repeat `wardroom swarm join`");
                 Manifest::remove(self.state_dir.dir()).map_err(|error| self.state_dir_error(&error))?;
             }
+            // `Refounding` is an interrupted `--force-new-cluster`, which `start_node` completes.
             Phase::Joining | Phase::Member | Phase::Refounding => self.start_node(manifest, None).await,
             Phase::Removed => {
                 let reason = manifest.reason.clone();
@@ -49,8 +51,8 @@ impl Supervisor {
 
     /// Puts the address from the daemon's `--advertise-addr` into the manifest, if that option was given. The manager
     /// reports the address to the cluster later.
-    fn apply_new_advertise(&self, manifest: &mut Manifest) -> Result<(), Report> {
-        let Some(advertise) = &self.new_advertise else { return Ok(()) };
+    fn apply_advertise_option(&self, manifest: &mut Manifest) -> Result<(), Report> {
+        let Some(advertise) = &self.advertise_option else { return Ok(()) };
         let port = ListenPort::from_manifest(manifest);
         let addresses = Addresses::resolve(&manifest.listen, advertise, port).map_err(|refusal| {
             Report::usage(refusal.text).hint("specify an address of this machine with --advertise-addr")
@@ -72,7 +74,7 @@ impl Supervisor {
         if let Err(report) = self.try_start_node(&mut manifest, keys).await {
             let reason = format!("{}. Then start the daemon again", Refusal::from(report).text);
             tracing::error!(why = reason, "this node cannot run");
-            self.environment.keep_adoptable_tasks(&manifest);
+            self.environment.end_unadoptable_tasks(&manifest);
             self.node = Node::Broken { manifest, reason };
         }
     }
@@ -95,7 +97,7 @@ impl Supervisor {
             keys = match self.load_keyring(manifest)? {
                 // `reconcile` below requests the keys from the other managers.
                 None => None,
-                Some(StoredKeyring::Open(keyring)) => Some(self.environment.open_keys(&self.state_dir, keyring)?),
+                Some(StoredKeyring::Decrypted(keyring)) => Some(self.environment.open_keys(&self.state_dir, keyring)?),
                 Some(StoredKeyring::Locked(file)) => {
                     self.enter_locked_state(manifest.clone(), certificate.not_after_ms, file);
                     return Ok(());
@@ -125,7 +127,7 @@ impl Supervisor {
     /// Reads the manager's keyring from disk. Returns `None` if the manager has not received its keys yet.
     pub fn load_keyring(&self, manifest: &Manifest) -> Result<Option<StoredKeyring>, Report> {
         let path = self.state_dir.keyring_path();
-        if key_store::is_missing(&path).map_err(|error| self.state_dir_error(&error))? {
+        if key_store::was_never_created(&path).map_err(|error| self.state_dir_error(&error))? {
             return Ok(None);
         }
         key_store::load(&path, &manifest.cluster_id, &manifest.node_id).map(Some)

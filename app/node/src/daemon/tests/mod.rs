@@ -28,7 +28,7 @@ use crate::node_status::{MembershipState, NodeStatus};
 use crate::refusal::{Refusal, Reply};
 use crate::requests::DaemonRequest;
 use crate::server::local_server::LocalServer;
-use crate::unlocking::Locks;
+use crate::unlocking::LockedManagers;
 
 /// Far longer than any successful step takes.
 const DEADLINE: Duration = Duration::from_secs(60);
@@ -37,7 +37,7 @@ const DEADLINE: Duration = Duration::from_secs(60);
 struct Machine {
     status: watch::Receiver<NodeStatus>,
     client: Client,
-    locks: Locks,
+    locks: LockedManagers,
     running: RunningNode,
     _server: LocalServer,
 }
@@ -63,7 +63,7 @@ impl Machine {
     /// Starts the daemon with credentials, as systemd does.
     async fn start_with(dir: &Path, clock: &Arc<ManualClock>, credentials: Vec<SecretBytes>) -> Self {
         let clock: Arc<dyn Clock> = Arc::<ManualClock>::clone(clock);
-        let locks = Locks::new(Arc::clone(&clock));
+        let locks = LockedManagers::new(Arc::clone(&clock));
         let environment = DaemonEnvironment {
             clock,
             random: Arc::new(OsRandom),
