@@ -126,13 +126,14 @@ pub fn format(total_milliseconds: u64) -> String {
 
 /// Formats a duration like [`format()`], but omits trailing units that are zero: `24h` instead of `24h0m0s`.
 pub fn format_short(milliseconds: u64) -> String {
-    let formatted = format(milliseconds);
-    if let Some(hours) = formatted.strip_suffix("h0m0s") {
-        format!("{hours}h")
-    } else if let Some(hours_and_minutes) = formatted.strip_suffix("m0s") {
-        format!("{hours_and_minutes}m")
-    } else {
-        formatted
+    if milliseconds == 0 || !milliseconds.is_multiple_of(60_000) {
+        return format(milliseconds);
+    }
+    let total_minutes = milliseconds / 60_000;
+    match (total_minutes / 60, total_minutes % 60) {
+        (0, minutes) => format!("{minutes}m"),
+        (hours, 0) => format!("{hours}h"),
+        (hours, minutes) => format!("{hours}h{minutes}m"),
     }
 }
 

@@ -45,8 +45,8 @@ pub enum SettingError {
 /// Parses `text` as the value of a setting, and stores it in `object`. `form` gives the type of the setting, and a
 /// function `field` that returns the setting's field in the object.
 ///
-/// If the setting is a list, the value is added to it, or replaces the entry with the same key. That key is the whole
-/// entry, or a part such as the name of a ulimit, and is what the function passed to `add_or_replace` returns.
+/// If the setting is a list, the value is added to it, or replaces an entry with the same key. The last argument of
+/// `add_or_replace` returns that key, for example the name of a ulimit.
 pub fn set_value<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), SettingError> {
     match form {
         Form::Text(field) => text.clone_into(field(object)),
@@ -63,6 +63,7 @@ pub fn set_value<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), Se
         Form::Permissions(field) => *field(object) = parse_permissions(text)?,
         Form::Choice(field, names) => *field(object) = parse_choice(text, names)?,
         Form::Texts(field) => add_or_replace(field(object), text.to_owned(), Clone::clone),
+        // Two lists such as `cap_add` and `cap_drop`: a name that is added to one is removed from the other.
         Form::ListWithOpposite(field, opposite_field) => {
             opposite_field(object).retain(|name| !name.eq_ignore_ascii_case(text));
             add_or_replace(field(object), text.to_owned(), |name| name.to_uppercase());
@@ -105,7 +106,8 @@ pub fn set_value<O>(form: &Form<O>, text: &str, object: &mut O) -> Result<(), Se
     Ok(())
 }
 
-/// Removes the entries that `text` identifies from a list setting. Returns whether any entry was removed.
+/// Removes the entries that `text` identifies from a list setting of `object`. Returns whether any entry was removed.
+/// `form` gives the type of the setting, and a function `field` that returns the setting's field in the object.
 pub fn remove_value<O>(form: &Form<O>, text: &str, object: &mut O) -> bool {
     match form {
         Form::Texts(field) | Form::ListWithOpposite(field, _) => remove_matching(field(object), |entry| entry == text),

@@ -303,7 +303,7 @@ fn read_unquoted(text: &str) -> Value {
 }
 
 /// Reads a value that starts with a single or double quote. Returns the value and the text after its closing quote, or
-/// `None` if the quote is never closed.
+/// `None` if the quote is never closed. In double quotes, `\$` is replaced with `escaped_dollar`.
 fn read_quoted<'t>(text: &'t str, escaped_dollar: &str) -> Option<(Value, &'t str)> {
     match text.strip_prefix('"') {
         Some(after_quote) => read_double_quoted(after_quote, escaped_dollar),
@@ -312,7 +312,7 @@ fn read_quoted<'t>(text: &'t str, escaped_dollar: &str) -> Option<(Value, &'t st
 }
 
 /// Reads the text that follows an opening double quote, and decodes its backslash escapes. Returns the value and the
-/// text after the closing quote, or `None` if there is no closing quote.
+/// text after the closing quote, or `None` if there is no closing quote. `\$` is replaced with `escaped_dollar`.
 fn read_double_quoted<'t>(text: &'t str, escaped_dollar: &str) -> Option<(Value, &'t str)> {
     // Reserve the space up to the next quote, because a buffer that grows leaves copies of the value in memory.
     let mut value = Zeroizing::new(String::with_capacity(text.find('"')?));

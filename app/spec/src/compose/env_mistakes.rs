@@ -59,8 +59,8 @@ impl WrappedBase64Detector {
         }
         match value {
             // The line is just `NAME` or `NAME=`, which could also be an ordinary variable without a value. Take it for
-            // base64 only if the previous line filled the wrap width, and this line consists of whole groups of four
-            // base64 digits and does not look like a name.
+            // base64 only if the previous line had the 64 or 76 characters at which base64 is wrapped, and this line
+            // consists of whole groups of four base64 digits and does not look like a name.
             None | Some("") => {
                 let follows_full_line =
                     matches!(self.previous_line, LineEnd::FullBase64Line | LineEnd::ReportedContinuation);
@@ -78,7 +78,8 @@ impl WrappedBase64Detector {
 }
 
 /// Determines whether a line ends with base64 that could continue on the next line. `last_part` is the line's value, or
-/// the whole line if it has no `=`.
+/// the whole line if it has no `=`. `is_continuation` is true if this line itself continues the previous line's value,
+/// which has then been reported as an error.
 fn classify_line_end(last_part: &str, is_continuation: bool) -> LineEnd {
     if last_part.len() < BASE64_LENGTH_MIN || !is_base64(last_part) {
         return LineEnd::Other;

@@ -312,7 +312,7 @@ fn insert_pair(pairs: &mut Pairs, key: &str, value: Located<Option<String>>, sub
 /// Reads a scalar as text. An unquoted number is reformatted as Docker does it, so that `1.10` becomes `1.1`.
 fn read_text_or_number(node: &Node, subject: &str, problems: &mut Problems) -> Option<String> {
     let text = read_text(node, subject, problems)?;
-    let is_unquoted = matches!(&node.value, Value::Scalar(scalar) if scalar.plain);
+    let is_unquoted = matches!(&node.value, Value::Scalar(scalar) if scalar.is_unquoted);
     if is_unquoted && let Some(number) = normalize_number(&text) {
         return Some(number);
     }

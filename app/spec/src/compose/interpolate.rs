@@ -30,7 +30,7 @@ pub fn interpolate_text(
     budget: &InsertionBudget,
     problems: &mut Problems,
 ) -> String {
-    interpolate_scalar(Scalar { text, plain: false }, location, lookup, budget, problems).text
+    interpolate_scalar(Scalar { text, is_unquoted: false }, location, lookup, budget, problems).text
 }
 
 /// Writes every dollar sign as `$$`, so that [`interpolate`] restores the same values when the file is read again.
@@ -96,8 +96,8 @@ fn interpolate_scalar(
 
     // A variable's value must be used exactly as it is. If it would be changed by being read as unquoted YAML, as
     // `null` or `1.10` would, mark the scalar as quoted.
-    let plain = scalar.plain && !changes_without_quotes(&text);
-    Scalar { text, plain }
+    let is_unquoted = scalar.is_unquoted && !changes_without_quotes(&text);
+    Scalar { text, is_unquoted }
 }
 
 /// Whether an unquoted scalar with this text would be read as null, or as a number that is then formatted differently.
@@ -187,7 +187,8 @@ impl<'t> Expander<'t, '_> {
         }
     }
 
-    /// Reads what follows a dollar sign: another dollar sign, `{...}` or a name. Returns the replacement text.
+    /// Reads what follows a dollar sign: another dollar sign, `{...}` or a name. Returns the replacement text. `depth`
+    /// is the number of `${...}` around the dollar sign.
     fn expand_after_dollar(&mut self, depth: usize) -> Result<String, InterpolationError> {
         if self.consume('$') {
             return Ok("$".into());
@@ -248,7 +249,8 @@ impl<'t> Expander<'t, '_> {
         }
     }
 
-    /// Reads the text after an operator and its closing brace. Returns that text with its variables replaced.
+    /// Reads an operand, such as the `default` in `${NAME:-default}`, and the closing brace. Returns the operand with
+    /// its variables replaced. `depth` is the number of `${...}` around it.
     fn expand_operand(&mut self, depth: usize) -> Result<String, InterpolationError> {
         let operand = match literal_operand(self.remaining) {
             Some(literal) => {
@@ -301,7 +303,8 @@ impl<'t> Expander<'t, '_> {
     }
 }
 
-/// Returns the operand at the start of `text` if it should be used literally, without expanding variables in it.
+/// `text` is what follows an operator such as the `:-` in `${NAME:-default}`. Returns the operand, which is the part up
+/// to the closing brace, if it should be used literally, without expanding variables in it.
 ///
 /// That is the case if it has a dollar sign that cannot start a variable, as in `${HASH:-$2y$05$abc}`. Files written
 /// for `docker stack` rely on this, because that command does not expand variables in defaults.

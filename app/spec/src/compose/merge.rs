@@ -208,7 +208,7 @@ fn list_to_map(node: Node, split: fn(&str) -> (&str, Option<&str>)) -> Node {
         let Value::Scalar(scalar) = &element.value else { return node };
         let (key, value) = split(&scalar.text);
         let scalar = match value {
-            Some(text) => Scalar { text: text.to_owned(), plain: false },
+            Some(text) => Scalar { text: text.to_owned(), is_unquoted: false },
             None => Scalar::null(),
         };
         let value_node = Node::new(element.location.clone(), Value::Scalar(scalar)).with_directive(element.directive);

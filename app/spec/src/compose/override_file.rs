@@ -17,8 +17,8 @@ pub struct Version {
     pub labels: Option<BTreeMap<String, String>>,
 }
 
-/// Returns the text of a compose file that makes the secrets and configs in `root` use the given `versions`, or `None`
-/// if there is nothing to override.
+/// Returns a second compose file for `docker stack deploy`, which points the secrets and configs of the compose file
+/// `root` at `versions`, the objects in the Docker Swarm that hold their values. `None` if it would be empty.
 ///
 /// The keys of `versions` are pairs such as `("secrets", "db")`: a top-level section, and an entry in it. `directory`
 /// is the directory of the first compose file.
@@ -66,7 +66,7 @@ fn find_version<'a>(
 fn override_declaration(original: &Node, directory: &Path, version: &Version) -> Node {
     let mut declaration = MapBuilder::default();
     let Some(version_labels) = &version.labels else {
-        // A version without labels already exists in the Swarm, so Docker must use it instead of creating it.
+        // Only a version that is yet to be created has `labels`. This one exists, so Docker must use it as it is.
         declaration.set("external", plain_node(true));
         declaration.set("name", text_node(&version.name));
         return declaration.into_node();

@@ -236,11 +236,11 @@ impl<'t> TreeBuilder<'t, '_> {
     /// Builds the node for a scalar. Warns if it is unquoted and has a character that only looks like a space or quote.
     fn scalar_node(&mut self, text: String, style: ScalarStyle, tag: Option<&Tag>, location: SourceLocation) -> Node {
         let effect = self.interpret_tag(tag, &location);
-        let plain = style == ScalarStyle::Plain && !effect.forces_text;
-        if plain && let Some(lookalike) = find_lookalike_separator(&text) {
+        let is_unquoted = style == ScalarStyle::Plain && !effect.forces_text;
+        if is_unquoted && let Some(lookalike) = find_lookalike_separator(&text) {
             self.problems.warn_at_every_location(&location, format!("this text has {lookalike}"));
         }
-        Node::new(location, Value::Scalar(Scalar { text, plain })).with_directive(effect.directive)
+        Node::new(location, Value::Scalar(Scalar { text, is_unquoted })).with_directive(effect.directive)
     }
 
     /// Returns a copy of the node that a YAML alias (`*name`) refers to, and counts the copy towards the file's size
@@ -308,7 +308,7 @@ impl<'t> TreeBuilder<'t, '_> {
                 self.problems.refuse(&location, "a key must be a string, not a list or a map");
                 continue;
             };
-            let is_merge_key = key.plain && key.text == "<<";
+            let is_merge_key = key.is_unquoted && key.text == "<<";
             if is_merge_key {
                 match node.value {
                     Value::List(maps) => maps_to_merge.extend(maps),

@@ -35,7 +35,7 @@ fn every_node_has_its_location() {
     assert_eq!(ports.location.to_string(), "c.yml:3:12");
     let Value::List(ports) = &ports.value else { panic!() };
     assert_eq!(ports[1].location.to_string(), "c.yml:3:22");
-    assert!(!scalar(&ports[0]).plain && scalar(&ports[1]).plain);
+    assert!(!scalar(&ports[0]).is_unquoted && scalar(&ports[1]).is_unquoted);
     assert_eq!(scalar(web.get("mode").unwrap()).text, "0440");
     assert!(web.get("none").unwrap().is_null());
     let Value::Map(entries) = &web.value else { panic!() };
@@ -46,7 +46,7 @@ fn every_node_has_its_location() {
 fn a_byte_order_mark_and_quoted_words_are_read() {
     let root = tree("\u{feff}a: \"null\"\nb: !!str 12\nc: ''\nd: |\n  two\n  lines\n");
     assert!(!root.get("a").unwrap().is_null() && !root.get("c").unwrap().is_null());
-    assert!(!scalar(root.get("b").unwrap()).plain);
+    assert!(!scalar(root.get("b").unwrap()).is_unquoted);
     assert_eq!(scalar(root.get("d").unwrap()).text, "two\nlines\n");
 }
 

@@ -51,7 +51,7 @@ pub fn resolve_networks(
 }
 
 /// Returns the networks that the service lists. A service without `networks:` joins the network `default`, if it is
-/// part of a stack or if the file declares that network.
+/// part of a stack or if the file declares that network. `stack` is the stack's name, or empty for a single service.
 fn networks_or_default(service: &Service, compose: &Compose, stack: &str) -> Vec<NetworkReference> {
     if let Some(networks) = &service.networks {
         return networks.clone();
@@ -89,6 +89,7 @@ fn resolve_declared_network(
     v1::NetworkUse {
         name: name_in_cluster(&reference.key, name.as_ref(), is_external, stack),
         aliases,
+        // `own` holds the settings with which the cluster creates the network.
         own: if is_external { None } else { Some(network) },
         ..reference.settings
     }

@@ -114,8 +114,8 @@ pub fn read_setting<O>(form: &Form<O>, node: &Node, subject: &str, object: &mut 
 }
 
 /// Converts the YAML value of a setting to the texts that its command-line option would take, so that the same parser
-/// handles both. For example, the map `{a: 1, b: 2}` becomes `a=1` and `b=2`. A value of the wrong type is reported and
-/// yields no text.
+/// handles both. For example, the map `{a: 1, b: 2}` becomes `a=1` and `b=2`. `form` is the type of the setting. A
+/// value of the wrong type is reported and yields no text.
 fn read_as_option_values<O>(
     form: &Form<O>,
     node: &Node,

@@ -53,7 +53,7 @@ pub fn name_in_cluster(key: &str, explicit_name: Option<&String>, is_external: b
     }
 }
 
-/// Adds the label that marks an object as part of the stack, unless the stack's name is empty.
+/// Adds the label that marks an object as part of `stack`. That name is empty for a single service, which gets none.
 pub fn add_stack_label(labels: &mut BTreeMap<String, String>, stack: &str) {
     if !stack.is_empty() {
         labels.insert(NAMESPACE_LABEL.to_owned(), stack.to_owned());

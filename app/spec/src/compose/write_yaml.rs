@@ -52,7 +52,7 @@ fn to_emitter_value(node: &Node, key_order: KeyOrder) -> Yaml<'_> {
             Yaml::Mapping(mapping)
         }
         Value::Scalar(scalar) if scalar.is_null() => Yaml::Value(saphyr::Scalar::Null),
-        Value::Scalar(scalar) if scalar.plain && can_be_unquoted(&scalar.text) => {
+        Value::Scalar(scalar) if scalar.is_unquoted && can_be_unquoted(&scalar.text) => {
             Yaml::Representation(Cow::Borrowed(&scalar.text), ScalarStyle::Plain, None)
         }
         Value::Scalar(scalar) => to_emitter_string(&scalar.text),
@@ -87,7 +87,7 @@ pub fn text_node(text: &str) -> Node {
 
 /// Builds a scalar that is written without quotes if possible, so that numbers and booleans keep their type.
 pub fn plain_node(value: impl Display) -> Node {
-    Node::new(generated_location(), Value::Scalar(Scalar { text: value.to_string(), plain: true }))
+    Node::new(generated_location(), Value::Scalar(Scalar { text: value.to_string(), is_unquoted: true }))
 }
 
 pub fn list_node(elements: impl IntoIterator<Item = Node>) -> Node {

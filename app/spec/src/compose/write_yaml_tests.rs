@@ -26,10 +26,10 @@ fn node(value: Value) -> Node {
 
 fn any_node() -> impl Strategy<Value = Node> {
     let words = prop_oneof![any::<String>(), "[a-z0-9:#{}\\[\\],&*!|>'\" \n-]{0,8}", "[0-9._-]{1,6}", "[~a-z]{0,5}"];
-    let leaf = (words, any::<bool>()).prop_map(|(text, plain)| {
+    let leaf = (words, any::<bool>()).prop_map(|(text, is_unquoted)| {
         // A scalar can be plain only if its text is valid without quotes.
-        let plain = plain && can_be_unquoted(&text);
-        node(Value::Scalar(Scalar { text, plain }))
+        let is_unquoted = is_unquoted && can_be_unquoted(&text);
+        node(Value::Scalar(Scalar { text, is_unquoted }))
     });
     leaf.prop_recursive(4, 24, 4, |inner| {
         prop_oneof![

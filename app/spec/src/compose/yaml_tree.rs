@@ -56,7 +56,7 @@ pub enum Value {
 pub struct Scalar {
     pub text: String,
     /// Whether the scalar is unquoted. Only an unquoted scalar can be null, a number or a boolean in YAML.
-    pub plain: bool,
+    pub is_unquoted: bool,
 }
 
 /// A key of a map and its value.
@@ -98,12 +98,12 @@ pub fn is_null_literal(text: &str) -> bool {
 
 impl Scalar {
     pub(super) fn null() -> Self {
-        Self { text: String::new(), plain: true }
+        Self { text: String::new(), is_unquoted: true }
     }
 
     /// Whether the scalar is an unquoted `~` or `null`, or the missing value of a key.
     pub fn is_null(&self) -> bool {
-        self.plain && is_null_literal(&self.text)
+        self.is_unquoted && is_null_literal(&self.text)
     }
 }
 
@@ -114,7 +114,7 @@ impl Node {
 
     /// Creates a scalar that counts as quoted, so that it is never read as null or as a number.
     pub fn text(location: SourceLocation, text: impl Into<String>) -> Self {
-        Self::new(location, Value::Scalar(Scalar { text: text.into(), plain: false }))
+        Self::new(location, Value::Scalar(Scalar { text: text.into(), is_unquoted: false }))
     }
 
     pub(super) fn with_directive(self, directive: Directive) -> Self {

@@ -111,17 +111,17 @@ fn read_section<T>(
 }
 
 /// The `name:` and `external:` of a top-level secret, config, network or volume.
-struct Identity {
+struct NameAndExternal {
     name: Option<String>,
     is_external: bool,
 }
 
 /// Reads `name:` and `external:`. `external` is a boolean, or in Compose's older syntax, a map that contains the name.
-fn read_identity(fields: &mut Fields<'_, '_>) -> Identity {
+fn read_name_and_external(fields: &mut Fields<'_, '_>) -> NameAndExternal {
     let name = fields.take_text("name");
     let Some(external @ Node { value: Value::Map(_), .. }) = fields.take("external") else {
         // It is not a map, so read the same key again as a boolean.
-        return Identity { name, is_external: fields.take_bool("external") };
+        return NameAndExternal { name, is_external: fields.take_bool("external") };
     };
 
     let mut external_fields = Fields::nested(external, fields.key_subject("external"), fields.problems);
@@ -131,7 +131,7 @@ fn read_identity(fields: &mut Fields<'_, '_>) -> Identity {
         let message = format!("{}: external.name and name mean the same; use only name", fields.subject);
         fields.problems.refuse(&external.location, message);
     }
-    Identity { name: name.or(external_name), is_external: true }
+    NameAndExternal { name: name.or(external_name), is_external: true }
 }
 
 #[cfg(test)]

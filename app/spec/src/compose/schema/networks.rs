@@ -4,7 +4,7 @@
 use wardroom_api::v1;
 use wardroom_engine::settings::{NETWORK, NETWORK_USE, SUBNET};
 
-use super::{Declaration, Identity, read_identity};
+use super::{Declaration, NameAndExternal, read_name_and_external};
 use crate::compose::fields::{Fields, KeyReason, KeyReasons, read_text_list};
 use crate::compose::problem::Problems;
 use crate::compose::settings::KeyTable;
@@ -32,7 +32,7 @@ pub struct NetworkReference {
 /// Reads an entry under the top-level `networks:`.
 pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v1::Network> {
     let mut fields = Fields::top_level(&entry.node, format!("network {}", entry.key), problems);
-    let Identity { name, is_external } = read_identity(&mut fields);
+    let NameAndExternal { name, is_external } = read_name_and_external(&mut fields);
 
     let mut network = v1::Network::default();
     let table = KeyTable::new(NETWORK, IGNORED_DECLARATION_KEYS, NO_REFUSED_KEYS);

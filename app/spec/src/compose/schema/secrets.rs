@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use wardroom_api::v1;
 
-use super::{Identity, read_identity};
+use super::{NameAndExternal, read_name_and_external};
 use crate::compose::fields::{Fields, KeyReason, Located, read_located_text};
 use crate::compose::file_mode;
 use crate::compose::problem::Problems;
@@ -79,7 +79,7 @@ pub fn read_declaration(entry: &Entry, kind: Kind, problems: &mut Problems) -> S
     let noun = kind.noun();
     let subject = format!("{noun} {}", entry.key);
     let mut fields = Fields::top_level(&entry.node, &subject, problems);
-    let Identity { name, is_external } = read_identity(&mut fields);
+    let NameAndExternal { name, is_external } = read_name_and_external(&mut fields);
 
     let origin = read_origin(&mut fields, kind, is_external);
     if origin.is_none() {

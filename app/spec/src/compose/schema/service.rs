@@ -93,7 +93,8 @@ pub fn read_service(entry: &Entry, problems: &mut Problems) -> Service {
     service
 }
 
-/// Returns the table of a service's keys, which includes the alternative keys for resource limits.
+/// Returns the table that maps the YAML keys of a service to its settings. It includes aliases, such as
+/// `deploy.resources.limits.cpus` for `cpus`.
 fn service_key_table() -> KeyTable<v1::ServiceSpec> {
     let mut table = KeyTable::new(SETTINGS, unsupported::IGNORED_SERVICE_KEYS, unsupported::REFUSED_SERVICE_KEYS);
     for (alias, key) in RESOURCE_ALIASES {

@@ -3,7 +3,7 @@
 use wardroom_api::v1::{self, MountKind};
 use wardroom_engine::settings::MOUNT;
 
-use super::{Declaration, Identity, read_identity};
+use super::{Declaration, NameAndExternal, read_name_and_external};
 use crate::compose::fields::{Fields, KeyReason, KeyReasons, Located, read_text, read_text_or_list};
 use crate::compose::problem::Problems;
 use crate::compose::settings::KeyTable;
@@ -24,7 +24,7 @@ const REFUSED_MOUNT_KEYS: KeyReasons<'static> = &[
 /// settings of a volume in each mount that uses it.
 pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v1::Mount> {
     let mut fields = Fields::top_level(&entry.node, format!("volume {}", entry.key), problems);
-    let Identity { name, is_external } = read_identity(&mut fields);
+    let NameAndExternal { name, is_external } = read_name_and_external(&mut fields);
     let mut settings = v1::Mount {
         driver: fields.take_text("driver").unwrap_or_default(),
         driver_options: fields.take_labels("driver_opts"),
