@@ -120,6 +120,7 @@ fn harden_process() {
 /// them. The user can then paste them as they are.
 fn print_command_error(report: &Report, selection: &Selection) -> ExitCode {
     if !report.quiet {
+        // The managers store the config `app` as a secret, and their messages call it `secret config/app`.
         let text = config_names::with_config_names(&report.to_string());
         // A write error is ignored, because it cannot be reported anywhere.
         let _ = writeln!(io::stderr(), "{}", Advice::new(selection, &COMMANDS).add_options(&text));
@@ -155,7 +156,8 @@ fn print_clap_message(error: &clap::Error) -> ExitCode {
     ExitCode::from(if error.use_stderr() { Exit::Usage as u8 } else { Exit::Ok as u8 })
 }
 
-/// If `--read-only` is set, fails for a command that would change the cluster. This runs before any request is sent.
+/// If `--read-only` is set, fails for a command that would change the cluster. `changing_command` is `Some` for
+/// such a command. This runs before any request is sent.
 fn check_read_only(arguments: &Arguments, changing_command: Option<&Command>) -> Result<(), Report> {
     if !arguments.read_only {
         return Ok(());
@@ -177,6 +179,7 @@ fn check_read_only(arguments: &Arguments, changing_command: Option<&Command>) ->
 fn run(arguments: &Arguments) -> Result<u8, Report> {
     match &arguments.command {
         None => open_console(arguments),
+        // `demo` with a subcommand talks to a running demo, and is handled below like any other command.
         Some(Noun::Demo(demo @ Demo { command: None, .. })) => open_demo(demo, arguments, None),
         Some(Noun::Learn(learn)) => learn::run(learn, arguments),
         Some(Noun::Daemon(daemon)) => run_daemon(daemon),
@@ -295,7 +298,7 @@ fn run_daemon(_: &arguments::Daemon) -> Result<u8, Report> {
 }
 
 /// Runs a demo cluster, and opens the console on it unless the demo is headless. Returns the exit code. The console
-/// shows the `lesson`, if there is one, and has no context.
+/// shows the `lesson`, if there is one.
 #[cfg(feature = "embedded")]
 fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<OpenedLesson>) -> Result<u8, Report> {
     if !demo.headless {
@@ -307,7 +310,8 @@ fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<Opene
         Some(shared_dir) => shared_dir.instructions(),
         None => Vec::new(),
     };
-    let options = TuiOptions { lesson, notice, ..console_options(arguments, None)? };
+    let saved_context = None;
+    let options = TuiOptions { lesson, notice, ..console_options(arguments, saved_context)? };
 
     let console_exit = own_cluster::run_demo(demo, shared_dir.as_ref(), &output, |client, hosts_cluster| {
         run_console(client, TuiOptions { hosts_cluster, ..options })

@@ -67,6 +67,7 @@ pub fn run_demo<F: Future<Output = ConsoleResult>>(
     let (cluster_dir, temp_dir) = open_demo_dir(demo, &new_cluster, &*random)?;
     let dir = cluster_dir.dir.clone();
 
+    // `first_change` is the command that creates the initial state, which an existing cluster has already committed.
     let is_new_cluster = cluster_dir.first_change.is_some();
     let samples = if is_new_cluster && !demo.empty {
         Some(samples::create_files(&cluster_dir).map_err(|error| cannot_write(&dir, &error))?)
@@ -100,6 +101,7 @@ fn open_demo_dir(
 ) -> Result<(Box<ClusterDir>, Option<TempClusterDir>), Report> {
     let Some(dir) = &demo.dir else {
         let mut temp_dir = TempClusterDir::create(demo.keep)?;
+        // The lock is missing only if another process has locked the new directory first.
         let Some(lock) = temp_dir.take_lock() else {
             let unknown_pid = 0;
             return Err(already_running(temp_dir.path(), unknown_pid, &temp_dir.path().join(SOCKET)));
@@ -148,6 +150,9 @@ fn two_thread_runtime() -> Result<tokio::runtime::Runtime, Report> {
 
 /// Runs the cluster until the console is closed. The console opens immediately, so that it shows how the cluster
 /// starts. If the cluster cannot start, closes the console and returns the reason.
+///
+/// With `samples`, the cluster is filled with sample data. With `shared_dir`, credentials for read-only access are put
+/// there for the other users of this machine.
 async fn run_with_console<F: Future<Output = ConsoleResult>>(
     cluster_dir: Box<ClusterDir>,
     options: DemoOptions,

@@ -29,8 +29,8 @@ pub fn create_files(cluster_dir: &ClusterDir) -> io::Result<DemoFiles> {
     Ok(DemoFiles { alert_hook: ALERT_HOOK, backup_recipient: key.to_public().to_string(), backups })
 }
 
-/// Runs the sample commands on the cluster at `address`. `set_clock` sets how far the cluster's clock is in the past.
-/// Afterwards the clock shows the present, even if a command has failed.
+/// Creates sample secrets and services in the new demo at `address`. To give them a history, the cluster's clock starts
+/// in the past, and `set_clock` sets how far behind it is. Afterwards it shows the present, even after an error.
 pub async fn fill(address: &str, files: &DemoFiles, set_clock: impl Fn(Duration)) {
     if let Err(error) = lesson::fill_new_demo(address, files, &set_clock).await {
         tracing::warn!(%error, "some sample secrets or services could not be created");

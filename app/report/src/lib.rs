@@ -120,6 +120,7 @@ impl std::error::Error for Report {}
 /// Converts an error from writing the command's output. A closed pipe, as in `wardroom ... | head`, is not a failure.
 impl From<io::Error> for Report {
     fn from(error: io::Error) -> Self {
+        // A program such as `head` has stopped reading our output. That is no failure, so exit without a message.
         if error.kind() == io::ErrorKind::BrokenPipe {
             return Report { exit: Exit::Ok, message: String::new(), hint: None, quiet: true };
         }

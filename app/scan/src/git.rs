@@ -96,6 +96,7 @@ pub fn describe_blob_location(location: &str) -> Option<String> {
 /// Asks git for the commits that add or remove an object, oldest first. For each commit, the output has the line
 /// `commit HASH`, followed by the names of the affected files.
 fn log_commits_of_object(repository: &str, id: &str) -> Option<String> {
+    // `-m` includes the changes of merge commits.
     let output = Command::new("git")
         .arg("--git-dir")
         .arg(repository)

@@ -129,7 +129,8 @@ impl PassageCollector<'_> {
         }
     }
 
-    /// Returns the index of a passage in `locations`. A new passage is added there, and is queued for sending.
+    /// Returns the index in `locations` of the list of places where `passage`, a piece of text that may contain a
+    /// secret, was found. A new passage gets an empty list, and is queued for the managers to check.
     fn find_or_queue(&mut self, passage: &[u8]) -> usize {
         let mut hasher = DefaultHasher::new();
         passage.hash(&mut hasher);
@@ -143,7 +144,7 @@ impl PassageCollector<'_> {
         }
     }
 
-    /// Sends all queued passages, in batches of at most [`PASSAGES_MAX`].
+    /// Sends all queued passages (text that may contain a secret) to the managers, at most [`PASSAGES_MAX`] at a time.
     fn flush(&mut self) -> io::Result<()> {
         while !self.unsent.is_empty() {
             let batch_size = self.unsent.len().min(PASSAGES_MAX);
