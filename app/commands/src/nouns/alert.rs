@@ -380,8 +380,8 @@ pub async fn unmute(name: &str, session: &mut Session) -> Result<(), Report> {
 pub async fn update(update: &AlertUpdate, session: &mut Session) -> Result<(), Report> {
     let request = v1::UpdateMonitoringRequest {
         delay_ms: update.delay.map(duration::millis),
-        hours: update.hours.as_deref().map(empty_if_any),
-        networks: update.networks.as_deref().map(empty_if_any),
+        hours: update.hours.as_deref().map(restriction_for_api),
+        networks: update.networks.as_deref().map(restriction_for_api),
         forwarders_gone: update.forwarders_gone.clone(),
     };
     if request == v1::UpdateMonitoringRequest::default() {
@@ -399,7 +399,7 @@ pub async fn update(update: &AlertUpdate, session: &mut Session) -> Result<(), R
 
 /// Converts the value of `--hours` or `--networks` for the API. Users type `any` for "no restriction", but the API
 /// expects an empty string.
-fn empty_if_any(text: &str) -> String {
+fn restriction_for_api(text: &str) -> String {
     if text == alerts::ANY { String::new() } else { text.to_owned() }
 }
 

@@ -130,7 +130,7 @@ async fn existing_object_hint(obstacle: &Obstacle, command: &Noun, session: &Ses
             return format!("choose another name; `wardroom secret versions {}` lists this one", secret.name);
         }
         if let Noun::Secret(Secret::Create(create)) = command
-            && let Some(from) = &create.next.from
+            && let Some(from) = &create.schedule.from
         {
             let update = format!("wardroom secret update {} --from {}", quoted(name), quoted(from));
             return format!("choose another name, or sync the existing secret with `{update}`");

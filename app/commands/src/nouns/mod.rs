@@ -61,8 +61,8 @@ pub async fn without_cluster(
     })
 }
 
-/// The cluster that the command runs on. For commands that only a daemon can execute, this is the daemon of this
-/// machine.
+/// The cluster that the command runs on: normally the one that the user has selected. Some commands need this machine's
+/// daemon instead, and locking and unlocking need a cluster on this machine.
 pub fn target(command: &Noun, arguments: &Arguments) -> Result<ClusterEndpoint, Report> {
     let selection = &arguments.selection;
     let environment = &endpoint::environment;

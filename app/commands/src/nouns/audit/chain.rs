@@ -18,18 +18,18 @@ use crate::time;
 const SHORT_HASH: usize = 12;
 
 /// The audit records that a cluster still stores, with the hashes that are needed to verify them.
-pub struct Records {
+pub struct StoredLog {
     /// The cluster object, which has the head (the newest hash) of each of the two chains. It may have been read
     /// slightly later than the records.
     pub cluster: Cluster,
-    /// Records about changes by operators that are older than the records in `newest`. The other records from that time
+    /// Records about changes by operators that are older than the records in `recent`. The other records from that time
     /// have been deleted.
-    pub earlier: Vec<AuditRecord>,
+    pub older_operator_changes: Vec<AuditRecord>,
     /// The most recent records. Their sequence numbers have no gaps.
-    pub newest: Vec<AuditRecord>,
+    pub recent: Vec<AuditRecord>,
 }
 
-impl Records {
+impl StoredLog {
     /// Splits `records` into the recent, consecutive records and the older records about operators' changes. `records`
     /// must be sorted by sequence number.
     pub fn new(cluster: Cluster, mut records: Vec<AuditRecord>) -> Self {
@@ -39,13 +39,13 @@ impl Records {
             0 => 0,
             limit => cluster.audit_length.saturating_sub(limit) + 1,
         };
-        let newest = records.split_off(records.partition_point(|record| record.sequence < first_recent_sequence));
-        Self { cluster, earlier: records, newest }
+        let recent = records.split_off(records.partition_point(|record| record.sequence < first_recent_sequence));
+        Self { cluster, older_operator_changes: records, recent }
     }
 
     /// Fails if the hashes show that a record was changed or lost.
     pub fn check(&self) -> Result<(), Report> {
-        for pair in self.newest.windows(2) {
+        for pair in self.recent.windows(2) {
             check_link(&pair[0], &pair[1])?;
         }
         self.check_head()?;
@@ -55,7 +55,7 @@ impl Records {
         if self.cluster.audit_kept == 0 {
             return Ok(());
         }
-        for record in self.earlier.iter().chain(&self.newest) {
+        for record in self.older_operator_changes.iter().chain(&self.recent) {
             if record_hash(record) != record.hash {
                 return Err(broken_chain_error(record.sequence, "its content does not match its hash"));
             }
@@ -66,7 +66,7 @@ impl Records {
     /// Checks our last record against the newest hash that the cluster reports (the head). The head may have been read
     /// after the records, so it is no error if the head belongs to a later record.
     fn check_head(&self) -> Result<(), Report> {
-        let Some(last) = self.newest.last() else { return Ok(()) };
+        let Some(last) = self.recent.last() else { return Ok(()) };
         let is_beyond_head = last.sequence > self.cluster.audit_length;
         let differs_from_head = last.sequence == self.cluster.audit_length && last.hash != self.cluster.audit_head;
         if is_beyond_head || differs_from_head {
@@ -79,14 +79,14 @@ impl Records {
     /// compare that with the one that the cluster reports.
     fn check_earlier_changes(&self) -> Result<(), Report> {
         let mut head = self.cluster.earlier_changes_base.clone();
-        for record in &self.earlier {
+        for record in &self.older_operator_changes {
             let mut hasher = Sha256::new_with_prefix("earlier change 1");
             hasher.update(decode_hex(&head));
             hasher.update(decode_hex(&record.hash));
             head = hex(&hasher.finalize());
         }
         if head != self.cluster.earlier_changes_head {
-            let sequence = self.earlier.last().map_or(0, |record| record.sequence);
+            let sequence = self.older_operator_changes.last().map_or(0, |record| record.sequence);
             return Err(broken_chain_error(sequence, "the list of earlier changes is incomplete"));
         }
         Ok(())
@@ -95,7 +95,7 @@ impl Records {
     /// Summarizes a log that has passed [`Self::check`]: its range of sequence numbers and its newest hash. For
     /// example, `chain: unbroken, 23912 to 33911, head 0a1b2c`.
     pub fn summary(&self) -> String {
-        let (Some(first), Some(last)) = (self.newest.first(), self.newest.last()) else {
+        let (Some(first), Some(last)) = (self.recent.first(), self.recent.last()) else {
             return "chain: empty".to_owned();
         };
         let head = last.hash.get(..SHORT_HASH).unwrap_or(&last.hash);
@@ -110,16 +110,20 @@ impl Records {
         if !is_limit_reported {
             return None;
         }
-        let first = self.newest.first()?;
+        let first = self.recent.first()?;
         let limit = format!("the cluster keeps the newest {max} records, plus {max} earlier changes by operators");
         let fix = "to keep all records, use `wardroom audit forward`";
         if first.sequence == 1 {
             return Some(format!("records: complete since the cluster was created; {limit}; {fix}"));
         }
 
-        let earlier = match self.earlier.first() {
+        let earlier = match self.older_operator_changes.first() {
             Some(oldest) => {
-                format!(", plus {} since {}", count(self.earlier.len(), "earlier change"), time::rfc3339(oldest.at_ms))
+                format!(
+                    ", plus {} since {}",
+                    count(self.older_operator_changes.len(), "earlier change"),
+                    time::rfc3339(oldest.at_ms)
+                )
             }
             None => String::new(),
         };
@@ -195,16 +199,16 @@ mod tests {
     }
 
     fn check(records: &[AuditRecord], cluster: &Cluster) -> Result<(), String> {
-        Records::new(cluster.clone(), records.to_vec()).check().map_err(|report| report.message)
+        StoredLog::new(cluster.clone(), records.to_vec()).check().map_err(|report| report.message)
     }
 
     #[test]
     fn a_valid_chain_ends_at_the_clusters_head() {
-        let whole = Records::new(cluster(3), chain(3));
+        let whole = StoredLog::new(cluster(3), chain(3));
         assert!(whole.check().is_ok() && whole.summary().starts_with("chain: unbroken, 1 to 3, head "));
         // The cluster may have newer records, and the oldest ones may be deleted.
         assert!(check(&chain(3)[1..], &cluster(4)).is_ok());
-        assert_eq!(Records::new(cluster(0), vec![]).summary(), "chain: empty");
+        assert_eq!(StoredLog::new(cluster(0), vec![]).summary(), "chain: empty");
     }
 
     #[test]
@@ -236,8 +240,8 @@ mod tests {
         let with_limit =
             Cluster { audit_kept: 3, earlier_changes_base: base, earlier_changes_head: head, ..cluster(8) };
         records.retain(|record| [2, 4, 6, 7, 8].contains(&record.sequence));
-        let log = Records::new(with_limit.clone(), records.clone());
-        assert_eq!((log.earlier.len(), log.newest.len()), (2, 3));
+        let log = StoredLog::new(with_limit.clone(), records.clone());
+        assert_eq!((log.older_operator_changes.len(), log.recent.len()), (2, 3));
         log.check().unwrap();
         let retention_note = log.retention_note().unwrap();
         assert!(

@@ -5,7 +5,7 @@ mod chain;
 pub mod forward;
 pub mod requests;
 
-use chain::{Records, check_link};
+use chain::{StoredLog, check_link};
 use clap::Args;
 use clap::Subcommand;
 use serde_json::{Value, json};
@@ -54,13 +54,13 @@ pub struct AuditLs {
 }
 
 /// The records that the user has selected with `--filter`.
-struct Selection {
+struct RecordFilter {
     filter: requests::Terms,
     /// The cluster's nodes. A filter names a node by its hostname, but a record contains only its id.
     nodes: Vec<v1::Node>,
 }
 
-impl Selection {
+impl RecordFilter {
     async fn parse(terms: &[String], session: &Session) -> Result<Self, Report> {
         let mut filter = requests::Terms::default();
         for term in terms {
@@ -82,7 +82,7 @@ impl Selection {
 }
 
 pub async fn list(arguments: &AuditLs, session: &mut Session) -> Result<(), Report> {
-    let selection = Selection::parse(&arguments.filters, session).await?;
+    let selection = RecordFilter::parse(&arguments.filters, session).await?;
     if arguments.follow {
         let (index, records) = newest_records(session).await?;
         return follow(index, records, &selection, session).await;
@@ -95,7 +95,7 @@ pub async fn list(arguments: &AuditLs, session: &mut Session) -> Result<(), Repo
     let log = read_log(session).await?;
     let verification = log.check();
     if session.output.format == Format::Jsonl {
-        for record in log.earlier.iter().chain(&log.newest) {
+        for record in log.older_operator_changes.iter().chain(&log.recent) {
             session.output.json_line(&record_json(record))?;
         }
     } else if session.output.is_json() {
@@ -103,11 +103,11 @@ pub async fn list(arguments: &AuditLs, session: &mut Session) -> Result<(), Repo
         session.output.json(&json!({
             "chain": state,
             "head": log.cluster.audit_head,
-            "earlier_changes": log.earlier.iter().map(record_json).collect::<Value>(),
-            "records": log.newest.iter().map(record_json).collect::<Value>(),
+            "earlier_changes": log.older_operator_changes.iter().map(record_json).collect::<Value>(),
+            "records": log.recent.iter().map(record_json).collect::<Value>(),
         }))?;
     } else {
-        session.output.table(&table(log.earlier.iter().chain(&log.newest)))?;
+        session.output.table(&table(log.older_operator_changes.iter().chain(&log.recent)))?;
     }
     verification?;
 
@@ -122,7 +122,7 @@ pub async fn list(arguments: &AuditLs, session: &mut Session) -> Result<(), Repo
 
 /// Lists the records that match the filter. Their hash chain isn't verified, because that would need the records in
 /// between.
-async fn list_selected(selection: &Selection, session: &mut Session) -> Result<(), Report> {
+async fn list_selected(selection: &RecordFilter, session: &mut Session) -> Result<(), Report> {
     let (cluster, mut records) = session.audit_records(selection.filter.request()).await?;
     // Filter again on our side. The request can't express every filter, and older managers ignore the filter in it.
     records.retain(|record| selection.matches(record));
@@ -146,17 +146,17 @@ pub async fn verify(session: &mut Session) -> Result<(), Report> {
     let log = read_log(session).await?;
     log.check()?;
     if session.output.is_json() {
-        let first = log.newest.first();
-        let last = log.newest.last();
+        let first = log.recent.first();
+        let last = log.recent.last();
         return session.output.json(&json!({
             "chain": "unbroken",
-            "records": log.newest.len(),
+            "records": log.recent.len(),
             "first_sequence": first.map_or(0, |record| record.sequence),
             "last_sequence": last.map_or(0, |record| record.sequence),
             "head": last.map_or("", |record| &record.hash),
             "since": first.map(|record| time::rfc3339(record.at_ms)),
-            "earlier_changes": log.earlier.len(),
-            "earlier_since": log.earlier.first().map(|record| time::rfc3339(record.at_ms)),
+            "earlier_changes": log.older_operator_changes.len(),
+            "earlier_since": log.older_operator_changes.first().map(|record| time::rfc3339(record.at_ms)),
             "kept": log.cluster.audit_kept,
         }));
     }
@@ -169,9 +169,9 @@ pub async fn verify(session: &mut Session) -> Result<(), Report> {
 
 /// Reads all audit records that the cluster stores. That includes the old records about operators' changes, which are
 /// kept for longer than the rest.
-async fn read_log(session: &Session) -> Result<Records, Report> {
+async fn read_log(session: &Session) -> Result<StoredLog, Report> {
     let (cluster, records) = session.audit_records(v1::AuditFilter::default()).await?;
-    Ok(Records::new(cluster, records))
+    Ok(StoredLog::new(cluster, records))
 }
 
 /// Returns the Raft index of the answer, and the cluster's newest records in order and without gaps.
@@ -191,7 +191,7 @@ fn audit_feed(session: &Session) -> WatchFeed {
 async fn follow(
     index: u64,
     records: Vec<v1::AuditRecord>,
-    selection: &Selection,
+    selection: &RecordFilter,
     session: &mut Session,
 ) -> Result<(), Report> {
     let mut last: Option<v1::AuditRecord> = None;
@@ -214,7 +214,7 @@ async fn follow(
 fn print_next(
     last: &mut Option<v1::AuditRecord>,
     record: v1::AuditRecord,
-    selection: &Selection,
+    selection: &RecordFilter,
     session: &mut Session,
 ) -> Result<(), Report> {
     if let Some(before) = last.as_ref() {

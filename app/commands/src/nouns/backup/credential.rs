@@ -75,6 +75,7 @@ pub fn decrypt(
     input: &Input,
     on_value: Option<ValueCallback<'_>>,
 ) -> Result<BackupContents, Report> {
+    // The binary registers this function at startup, unless it was built without the managers' code.
     let Some(decrypt_backup) = DECRYPT_BACKUP.get() else {
         return Err(Report::failure("this wardroom binary is a client-only build and cannot open backups")
             .hint("install a binary that was built with the `embedded` feature"));

@@ -34,7 +34,7 @@ pub struct BackupExport {
 
 /// For each kind of value in a backup, the prefix of its stored name and the subdirectory that it is exported to.
 /// Secrets come last, because their empty prefix matches every name.
-const KINDS: [(&str, &str); 3] = [(CONFIG, "configs"), (SOURCE, "sources"), ("", "secrets")];
+const SUBDIRECTORY_BY_PREFIX: [(&str, &str); 3] = [(CONFIG, "configs"), (SOURCE, "sources"), ("", "secrets")];
 
 /// `backup export`: after a confirmation, decrypts a backup and writes each current value to a plain file in a new
 /// directory. The directory is removed again if the export fails.
@@ -65,7 +65,7 @@ pub fn run(export: &BackupExport, input: &Input, output: &Output) -> Result<(), 
     let contents = credential::decrypt(&export.credential, &export.file, input, Some(&mut write_value))?;
     directory.is_complete = true;
 
-    // The counts are in the order of `KINDS`.
+    // The counts are in the order of `SUBDIRECTORY_BY_PREFIX`.
     let [configs, sources, secrets] = directory.file_counts;
     let created = time::rfc3339(contents.created_at_ms);
     let files = [count(secrets, "secret"), count(configs, "config"), count(sources, "source")].join(", ");
@@ -89,22 +89,23 @@ fn write_error(directory: &str, error: &io::Error) -> Report {
 /// The directory of an export, which only its owner can read. Dropping an incomplete export removes the directory.
 struct ExportDir {
     path: PathBuf,
-    /// The number of files that were written, for each entry of [`KINDS`].
-    file_counts: [usize; KINDS.len()],
+    /// The number of files that were written, for each entry of [`SUBDIRECTORY_BY_PREFIX`].
+    file_counts: [usize; SUBDIRECTORY_BY_PREFIX.len()],
     is_complete: bool,
 }
 
 impl ExportDir {
     fn create(path: &Path) -> io::Result<Self> {
         DirBuilder::new().mode(0o700).create(path)?;
-        Ok(Self { path: path.to_owned(), file_counts: [0; KINDS.len()], is_complete: false })
+        Ok(Self { path: path.to_owned(), file_counts: [0; SUBDIRECTORY_BY_PREFIX.len()], is_complete: false })
     }
 
     /// Writes one value to a new file in the subdirectory for its kind, and counts the file.
     fn write(&mut self, name: &str, value: &SecretBytes) -> io::Result<()> {
         // One kind always matches, because the prefix of secrets is empty.
-        let kind_index = KINDS.iter().position(|(prefix, _)| name.starts_with(prefix)).unwrap_or_default();
-        let (prefix, subdirectory) = KINDS[kind_index];
+        let kind_index =
+            SUBDIRECTORY_BY_PREFIX.iter().position(|(prefix, _)| name.starts_with(prefix)).unwrap_or_default();
+        let (prefix, subdirectory) = SUBDIRECTORY_BY_PREFIX[kind_index];
         let name = &name[prefix.len()..];
         // We can't trust the names in a backup, since anyone who knows the public key can forge one. Refuse a name that
         // could lead out of the export directory.

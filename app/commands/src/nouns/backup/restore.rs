@@ -115,7 +115,7 @@ pub async fn run(restore: &BackupRestore, session: &mut Session) -> Result<(), R
     let (sender, chunks) = mpsc::channel(QUEUED_CHUNKS);
     let reading = tokio::task::spawn_blocking({
         let path = restore.file.clone();
-        move || send(&path, head, &sender)
+        move || send_in_chunks(&path, head, &sender)
     });
     let mut daemon = session.client.daemon();
     let answer = with_timeout(DEADLINE, daemon.restore(Request::new(ReceiverStream::new(chunks)))).await;
@@ -136,9 +136,9 @@ fn confidential(secret: &SecretBytes) -> v1::Confidential {
     v1::Confidential::new(secret.expose().to_vec())
 }
 
-/// Sends the file in chunks, and `head` with the first chunk. Stops early if the channel is closed, which means that
-/// the daemon has already answered.
-fn send(path: &PathBuf, head: v1::RestoreHead, sender: &mpsc::Sender<v1::RestoreRequest>) -> io::Result<()> {
+/// Sends the backup file in chunks. The first one also carries `head`, the restore's settings and credential. Stops
+/// early if the channel is closed, which means that the daemon has already answered.
+fn send_in_chunks(path: &PathBuf, head: v1::RestoreHead, sender: &mpsc::Sender<v1::RestoreRequest>) -> io::Result<()> {
     let mut file = File::open(path)?;
     let mut head = Some(head);
     loop {
@@ -235,7 +235,7 @@ mod tests {
             let bytes: Vec<u8> = (0..=250).cycle().take(length).collect();
             std::fs::write(&path, &bytes).unwrap();
             let (sender, mut chunks) = mpsc::channel(8);
-            send(&path, v1::RestoreHead::default(), &sender).unwrap();
+            send_in_chunks(&path, v1::RestoreHead::default(), &sender).unwrap();
             drop(sender);
             let mut sent = Vec::new();
             let mut heads = 0;
@@ -246,6 +246,8 @@ mod tests {
             }
             assert_eq!((heads, sent == bytes), (1, true), "{length}");
         }
-        assert!(send(&directory.path().join("none"), v1::RestoreHead::default(), &mpsc::channel(1).0).is_err());
+        assert!(
+            send_in_chunks(&directory.path().join("none"), v1::RestoreHead::default(), &mpsc::channel(1).0).is_err()
+        );
     }
 }

@@ -67,9 +67,9 @@ pub struct SelfTest {
     pub response: SelfTestResponse,
     /// Whether this process could read the daemon's test file. `None` if we didn't try, because this user isn't
     /// supposed to have access.
-    pub read_here: Option<Result<(), TestFileError>>,
+    pub test_file_read: Option<Result<(), TestFileError>>,
     /// The disks to which this machine swaps without encryption.
-    pub swap: Vec<String>,
+    pub unencrypted_swap: Vec<String>,
     /// Whether this node is drained. A drained node runs no tasks, so it is no problem if its systemd unit forbids
     /// things that tasks need.
     pub is_drained: bool,
@@ -77,7 +77,7 @@ pub struct SelfTest {
 
 /// Turns the daemon's self-test into findings, each with the name of its check. There is one for each way of delivering
 /// a secret, and one for the systemd unit. If the self-test didn't run, they all say "not checked".
-pub fn delivery(self_test: Result<&SelfTest, &SelfTestError>) -> Vec<(&'static str, Finding)> {
+pub fn delivery_findings(self_test: Result<&SelfTest, &SelfTestError>) -> Vec<(&'static str, Finding)> {
     let mut findings = Vec::new();
     let mut failed_checks = Vec::new();
     for check in DELIVERY_CHECKS {
@@ -112,10 +112,10 @@ fn ability_finding(self_test: &SelfTest, ability: Ability, success: &str) -> Fin
     }
 
     // The daemon's own test has passed. Two of the checks also depend on what this command has found.
-    let may_swap_to_disk = !self_test.response.swap_free && !self_test.swap.is_empty();
-    match (ability, &self_test.read_here) {
+    let may_swap_to_disk = !self_test.response.swap_free && !self_test.unencrypted_swap.is_empty();
+    match (ability, &self_test.test_file_read) {
         (Ability::Files, _) if may_swap_to_disk => Finding::problem(
-            format!("secret files may be swapped to {}", self_test.swap.join(", ")),
+            format!("secret files may be swapped to {}", self_test.unencrypted_swap.join(", ")),
             "encrypt or disable swap, or use Linux 6.4 or later",
         ),
         (Ability::Host, None) => {
@@ -237,22 +237,22 @@ mod tests {
         let trials = DELIVERY_CHECKS
             .map(|DeliveryCheck { ability, .. }| Trial { ability: ability.into(), problem: problem(ability) });
         let response = SelfTestResponse { trials: trials.into(), system_service: true, ..SelfTestResponse::default() };
-        SelfTest { response, read_here: Some(Ok(())), swap: Vec::new(), is_drained: false }
+        SelfTest { response, test_file_read: Some(Ok(())), unencrypted_swap: Vec::new(), is_drained: false }
     }
 
     fn problems(self_test: &SelfTest) -> Vec<&'static str> {
-        let findings = delivery(Ok(self_test)).into_iter();
+        let findings = delivery_findings(Ok(self_test)).into_iter();
         findings.filter(|(_, finding)| matches!(finding, Finding::Problem { .. })).map(|(name, _)| name).collect()
     }
 
     #[test]
     fn nothing_is_ok_that_was_not_tried() {
         assert!(
-            delivery(Err(&SelfTestError::NoDaemon))
+            delivery_findings(Err(&SelfTestError::NoDaemon))
                 .iter()
                 .all(|(_, finding)| matches!(finding, Finding::NotChecked(_)))
         );
-        assert!(delivery(Ok(&self_test(None))).iter().all(|(_, finding)| matches!(finding, Finding::Ok(_))));
+        assert!(delivery_findings(Ok(&self_test(None))).iter().all(|(_, finding)| matches!(finding, Finding::Ok(_))));
     }
 
     #[test]
@@ -265,11 +265,11 @@ mod tests {
     #[test]
     fn the_file_must_be_visible_here_and_stay_out_of_swap() {
         let unseen = SelfTest {
-            read_here: Some(Err(TestFileError::Read(std::io::Error::other("no such file")))),
+            test_file_read: Some(Err(TestFileError::Read(std::io::Error::other("no such file")))),
             ..self_test(None)
         };
         assert_eq!(problems(&unseen)[0], "host programs");
-        let mut swapping = SelfTest { swap: vec!["/dev/sda2".to_owned()], ..self_test(None) };
+        let mut swapping = SelfTest { unencrypted_swap: vec!["/dev/sda2".to_owned()], ..self_test(None) };
         assert_eq!(problems(&swapping)[0], "secret files");
         swapping.response.swap_free = true;
         assert_eq!(problems(&swapping), [""; 0]);

@@ -51,10 +51,10 @@ const NODE_CERTIFICATE: &str = "identity/cert.pem";
 struct MachineInfo {
     target: ClusterEndpoint,
     socket: PathBuf,
-    daemon: Result<v1::InfoResponse, CallError>,
-    cluster: Result<v1::StatusResponse, StatusError>,
+    daemon_info: Result<v1::InfoResponse, CallError>,
+    cluster_status: Result<v1::StatusResponse, StatusError>,
     /// How far this machine's clock is ahead of the managers' clocks. Negative if it is behind.
-    ahead_ms: i64,
+    clock_ahead_ms: i64,
 }
 
 /// Why the selected cluster has not sent its status.
@@ -77,7 +77,7 @@ pub async fn run(selection: &Selection, output: &Output) -> Result<(), Report> {
     let self_test = machine.test_daemon().await;
 
     let mut checks = machine.check_node(self_test.as_ref().ok());
-    checks.extend(daemon_findings::delivery(self_test.as_ref()));
+    checks.extend(daemon_findings::delivery_findings(self_test.as_ref()));
     checks.extend([
         ("clock", machine.check_clock()),
         ("port", machine.check_port(manages_swarm)),
@@ -127,25 +127,25 @@ impl MachineInfo {
             EndpointKind::Socket(path) => path.clone(),
             _ => DAEMON_SOCKET.into(),
         };
-        let daemon = Client::unix(&socket).call(v1::InfoRequest {}).await;
+        let daemon_info = Client::unix(&socket).call(v1::InfoRequest {}).await;
 
         let requested_ms = time::now_ms();
-        let cluster = match target.client() {
+        let cluster_status = match target.client() {
             Ok(client) => client.call(v1::StatusRequest {}).await.map_err(StatusError::Call),
             Err(report) => Err(StatusError::NoClient(report)),
         };
         // The managers read their clocks at some point between our request and their answer. The midpoint is our best
         // guess for what our own clock said then.
         let now_ms = requested_ms.midpoint(time::now_ms());
-        let ahead_ms = match &cluster {
+        let clock_ahead_ms = match &cluster_status {
             Ok(status) => now_ms.saturating_sub(status.clocks_ms),
             Err(_) => 0,
         };
-        Ok(Self { target, socket, daemon, cluster, ahead_ms })
+        Ok(Self { target, socket, daemon_info, cluster_status, clock_ahead_ms })
     }
 
     fn state_dir(&self) -> PathBuf {
-        match &self.daemon {
+        match &self.daemon_info {
             Ok(info) => PathBuf::from(&info.state_dir),
             Err(_) => PathBuf::from(DAEMON_STATE),
         }
@@ -153,12 +153,12 @@ impl MachineInfo {
 
     /// Has the daemon test itself, and adds the facts about swap and draining that we need to interpret the result.
     async fn test_daemon(&self) -> Result<SelfTest, SelfTestError> {
-        let info = self.daemon.as_ref().map_err(|_| SelfTestError::NoDaemon)?;
+        let info = self.daemon_info.as_ref().map_err(|_| SelfTestError::NoDaemon)?;
         let self_test = match tokio::time::timeout(SELF_TEST_TIMEOUT, run_self_test(&self.socket)).await {
             Ok(result) => result?,
             Err(_elapsed) => return Err(SelfTestError::Timeout),
         };
-        Ok(SelfTest { swap: unencrypted_swap(), is_drained: self.is_drained(info).await, ..self_test })
+        Ok(SelfTest { unencrypted_swap: unencrypted_swap(), is_drained: self.is_drained(info).await, ..self_test })
     }
 
     /// Whether this machine's node is drained. We ask the local daemon, which can only answer if it is a manager. On a
@@ -176,7 +176,7 @@ impl MachineInfo {
 
     /// Checks the state of this machine's node, its connection to each manager, and its own address.
     fn check_node(&self, self_test: Option<&SelfTest>) -> Vec<(&'static str, Finding)> {
-        let Ok(info) = &self.daemon else { return vec![("node", self.explain_missing_daemon())] };
+        let Ok(info) = &self.daemon_info else { return vec![("node", self.explain_missing_daemon())] };
         let mut checks = vec![("node", daemon_findings::node(info))];
         if let Some(SelfTest { response, .. }) = self_test
             && !response.managers.is_empty()
@@ -208,9 +208,9 @@ impl MachineInfo {
 
     /// Compares this machine's clock with the clocks of the managers on other machines.
     fn check_clock(&self) -> Finding {
-        let status = match &self.cluster {
+        let status = match &self.cluster_status {
             Ok(status) => status,
-            Err(_) if self.daemon.as_ref().is_ok_and(|info| info.role() == Role::Worker) => {
+            Err(_) if self.daemon_info.as_ref().is_ok_and(|info| info.role() == Role::Worker) => {
                 return Finding::NotChecked(
                     "a worker cannot query the managers: select them with --context".to_owned(),
                 );
@@ -218,7 +218,7 @@ impl MachineInfo {
             Err(reason) => return Finding::NotChecked(format!("no manager reported its time: {reason}")),
         };
 
-        let has_no_remote_manager = match &self.daemon {
+        let has_no_remote_manager = match &self.daemon_info {
             Ok(info) => status.managers.iter().all(|manager| manager.node_id == info.node_id),
             // An embedded cluster has no daemon, so it doesn't know the daemon's calls. All of its managers run on this
             // machine.
@@ -234,7 +234,7 @@ impl MachineInfo {
         }
 
         let is_one_of_two_managers = self.local_manager().is_some() && status.managers.len() == 2;
-        match decisions::clock(self.ahead_ms) {
+        match decisions::clock(self.clock_ahead_ms) {
             // With two managers, the reported time is that of the slower clock. If this manager has the slower clock,
             // it compares its clock with itself, so finding no difference proves nothing.
             Finding::Ok(_) if is_one_of_two_managers => Finding::NotChecked(
@@ -247,7 +247,7 @@ impl MachineInfo {
 
     /// Returns the status of this machine's node, if it is a reachable manager of the selected cluster.
     fn local_manager(&self) -> Option<&v1::ManagerStatus> {
-        let (Ok(status), Ok(info)) = (&self.cluster, &self.daemon) else { return None };
+        let (Ok(status), Ok(info)) = (&self.cluster_status, &self.daemon_info) else { return None };
         status.managers.iter().find(|manager| manager.node_id == info.node_id)
     }
 
@@ -257,7 +257,7 @@ impl MachineInfo {
         const DEFAULT_PORT_SUFFIX: &str = ":2377";
 
         // A daemon that is not in a cluster has no node, and therefore no listen address.
-        let node = match &self.daemon {
+        let node = match &self.daemon_info {
             Ok(info) if !info.listen.is_empty() => Some(info),
             _ => None,
         };
@@ -309,7 +309,7 @@ impl MachineInfo {
     fn check_state_files(&self, state_dir: &Path) -> Finding {
         // If no daemon answered, the selected socket may belong to a demo, and its owner says nothing about the
         // daemon's user. Look at the daemon's default socket instead.
-        let socket = if self.daemon.is_ok() { self.socket.as_path() } else { Path::new(DAEMON_SOCKET) };
+        let socket = if self.daemon_info.is_ok() { self.socket.as_path() } else { Path::new(DAEMON_SOCKET) };
         let user = daemon_user(socket);
 
         let display_path = state_dir.display();
@@ -460,7 +460,7 @@ fn is_encrypted(device: &str) -> bool {
 /// Asks the daemon to test itself, and tries to read the test file that the daemon has written. We have to read the
 /// file here, because it only exists while the call is open.
 ///
-/// The caller fills in the `swap` and `is_drained` fields of the result.
+/// The caller fills in the `unencrypted_swap` and `is_drained` fields of the result.
 async fn run_self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
     let call = Client::unix(socket).daemon().self_test(v1::SelfTestRequest {}).await;
     let mut answers = call.map_err(self_test_error)?.into_inner();
@@ -469,8 +469,8 @@ async fn run_self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
     // A daemon that runs as root lets every user read the file. Any other daemon keeps it in a private directory.
     let daemon_user = daemon_user(socket);
     let may_read = geteuid().is_root() || daemon_user == ROOT_UID || daemon_user == geteuid().as_raw();
-    let read_here = if may_read { Some(check_test_file(&response.file)) } else { None };
-    Ok(SelfTest { response, read_here, swap: Vec::new(), is_drained: false })
+    let test_file_read = if may_read { Some(check_test_file(&response.file)) } else { None };
+    Ok(SelfTest { response, test_file_read, unencrypted_swap: Vec::new(), is_drained: false })
 }
 
 fn self_test_error(status: tonic::Status) -> SelfTestError {

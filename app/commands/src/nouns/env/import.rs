@@ -54,14 +54,14 @@ enum ImportStep {
     Restore(u32),
     /// The file has gone back to the value of an earlier version with this number, and that version was revoked or
     /// destroyed.
-    Revive(u32),
+    RestoreDestroyed(u32),
     /// The secret was rotated or revoked since the last import, so the file's value is not imported.
-    Replaced(Replaced),
+    KeepNewer(Replaced),
     /// The secret already has the file's value.
     Unchanged,
     /// The secret's current version, which has this number, already holds the file's value, but an import didn't put it
     /// there. We only record that the file corresponds to this version.
-    Record(u32),
+    LabelAsImported(u32),
     /// The variable is empty in the file, so it is skipped.
     Empty,
 }
@@ -70,8 +70,8 @@ impl ImportStep {
     fn action(self) -> PlanAction {
         match self {
             Self::Create => PlanAction::Create,
-            Self::Rotate | Self::Restore(_) | Self::Revive(_) => PlanAction::Swap,
-            Self::Replaced(_) | Self::Unchanged | Self::Record(_) | Self::Empty => PlanAction::Keep,
+            Self::Rotate | Self::Restore(_) | Self::RestoreDestroyed(_) => PlanAction::Swap,
+            Self::KeepNewer(_) | Self::Unchanged | Self::LabelAsImported(_) | Self::Empty => PlanAction::Keep,
         }
     }
 
@@ -82,9 +82,9 @@ impl ImportStep {
             Self::Create => "new",
             Self::Rotate => "another value",
             Self::Restore(_) => "an earlier value again",
-            Self::Revive(_) => "a revoked or destroyed value again",
-            Self::Replaced(_) => "stays: it was rotated or revoked since the last import",
-            Self::Unchanged | Self::Record(_) => "unchanged",
+            Self::RestoreDestroyed(_) => "a revoked or destroyed value again",
+            Self::KeepNewer(_) => "stays: it was rotated or revoked since the last import",
+            Self::Unchanged | Self::LabelAsImported(_) => "unchanged",
             Self::Empty if keeps_value => "keeps its value: it is empty in the file",
             Self::Empty => "skipped: the value is empty",
         }
@@ -170,7 +170,7 @@ fn parse_variables(import: &EnvImport, file: &str, bytes: &[u8], problems: &mut 
         // The message does not quote the line, because it may be a part of a private key.
         problems.refuse(&entry.location, "this line has no value; use NAME=value, and put multi-line values in quotes");
     }
-    check_secrets(&import.name, &variables, problems);
+    check_names_and_sizes(&import.name, &variables, problems);
     let mut by_lowercase_name = BTreeMap::new();
     for (name, entry) in &variables {
         if let Some(other) = by_lowercase_name.insert(name.to_ascii_lowercase(), name) {
@@ -273,7 +273,7 @@ async fn import_one(
             session.output.note(&format!("{secret} is set back to the value of version {version}"));
             return import_value(secret, value, session).await.map(Some);
         }
-        ImportStep::Revive(version) => {
+        ImportStep::RestoreDestroyed(version) => {
             session.output.warn(&format!(
                 "{secret} is set back to the value of version {version}, which was revoked or destroyed; if that value \
                  has leaked, rotate the secret"
@@ -281,14 +281,16 @@ async fn import_one(
             return import_value(secret, value, session).await.map(Some);
         }
         ImportStep::Unchanged => return Ok(None),
-        ImportStep::Record(version) => return record_deployed_version(secret, version, session).await.map(|()| None),
-        ImportStep::Replaced(Replaced::Since(version)) => {
+        ImportStep::LabelAsImported(version) => {
+            return record_deployed_version(secret, version, session).await.map(|()| None);
+        }
+        ImportStep::KeepNewer(Replaced::Since(version)) => {
             format!(
                 "was not changed: the file still has the value of version {version}, which has since been replaced; \
                  {fix}"
             )
         }
-        ImportStep::Replaced(Replaced::Unknown(version)) => {
+        ImportStep::KeepNewer(Replaced::Unknown(version)) => {
             format!(
                 "was not changed: version {version} was deleted, so it is unknown whether the file has changed; \
                  {fix}"
@@ -351,7 +353,7 @@ fn note_absent(env: &str, absent: &BTreeMap<String, Absence>, table: &mut Table,
 }
 
 /// Adds a problem for each name or value that the managers would refuse, so that the import fails before it begins.
-fn check_secrets(env: &str, variables: &[Variable], problems: &mut Problems) {
+fn check_names_and_sizes(env: &str, variables: &[Variable], problems: &mut Problems) {
     const NAME_LENGTH_MAX: usize = 64;
     for (name, entry) in variables {
         if !is_valid_name(&format!("{env}.{name}"), NAME_LENGTH_MAX, "-_.") {
@@ -401,17 +403,17 @@ async fn choose_step(
     let Some(plan) = session.call(request).await?.plan else {
         // The secret already has this value. If no version was recorded yet, version 1 counts as the imported one.
         let is_recorded = last_deployed_version(secret).max(1) == secret.current;
-        let step = if is_recorded { ImportStep::Unchanged } else { ImportStep::Record(secret.current) };
+        let step = if is_recorded { ImportStep::Unchanged } else { ImportStep::LabelAsImported(secret.current) };
         return Ok((step, Vec::new()));
     };
     if let Some(replaced) = check_replaced(secret, &plan) {
-        return Ok((ImportStep::Replaced(replaced), Vec::new()));
+        return Ok((ImportStep::KeepNewer(replaced), Vec::new()));
     }
     check_runnable(&plan).map_err(|report| report.with_context(format!("secret {}", secret.name)))?;
 
     let step = match restored_version(secret, &plan) {
         Some(number) if secret.version(number).is_some_and(|version| !version.has_value()) => {
-            ImportStep::Revive(number)
+            ImportStep::RestoreDestroyed(number)
         }
         Some(number) => ImportStep::Restore(number),
         None => ImportStep::Rotate,
@@ -467,7 +469,7 @@ mod tests {
         let refused = |env: &str, text: &str| {
             let mut problems = Problems::default();
             let variables = dotenv::parse("f", text.as_bytes(), DollarMode::Literal, &mut problems);
-            check_secrets(env, &variables, &mut problems);
+            check_names_and_sizes(env, &variables, &mut problems);
             problems.all_error_lines()
         };
         let long = |bytes| format!("A=1\nB={}\n", "x".repeat(bytes));

@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use wardroom_report::{Exit, Report};
 
-use super::foreign_syntax::{ANOTHER_ARGUMENT, FOREIGN_SYNTAX, Meaning, Scope};
+use super::foreign_syntax::{FOREIGN_SYNTAX, Meaning, SURPLUS_ARGUMENT, Scope};
 use super::mentioned_tests::check;
 use super::{COMMANDS, NOUNS, parser, translate};
 use crate::command::Review;
@@ -205,10 +205,10 @@ fn every_row_of_the_table_leads_to_commands_that_exist() {
             Scope::Verb(_) => &["secret ls"],
             Scope::Anywhere => &["swarm"],
         };
-        if let Meaning::See(targets) = rule.meaning {
+        if let Meaning::Suggest(targets) = rule.meaning {
             assert!(targets.iter().all(|target| exists(target)), "{}", rule.typed);
         }
-        if rule.typed == ANOTHER_ARGUMENT {
+        if rule.typed == SURPLUS_ARGUMENT {
             assert!(paths.iter().all(|path| exists(path)), "{paths:?}");
             continue;
         }
@@ -217,11 +217,11 @@ fn every_row_of_the_table_leads_to_commands_that_exist() {
             for line in rule.spellings().map(|typed| format!("{path} {typed}")) {
                 match (rule.meaning, translated(&line)) {
                     (_, Err(_)) => assert!(!advice(&line).contains("did you mean"), "{line}"),
-                    (Meaning::Same(_), Ok(own)) => {
+                    (Meaning::AliasOf(_), Ok(own)) => {
                         let own = own.replace("--host", "--host x");
                         assert!(own.ends_with(" x") || check(&format!("wardroom {own}")).is_ok(), "{line}: {own}");
                     }
-                    (Meaning::Advice(_) | Meaning::Because(..), Ok(own)) => panic!("{line} is accepted as {own}"),
+                    (Meaning::Refuse(_) | Meaning::RefuseBecause(..), Ok(own)) => panic!("{line} is accepted as {own}"),
                     (_, Ok(_)) => {}
                 }
             }

@@ -245,7 +245,7 @@ fn has_flag(matches: &ArgMatches, id: &str) -> bool {
 pub fn check_version_alone(args: &[String]) -> Result<(), Report> {
     let parser = parser();
     let mut other_args = args.iter().filter(|arg| !["--version", "-V"].contains(&arg.as_str()));
-    let only_names_command = other_args.try_fold(&parser, |node, arg| node.find_subcommand(arg)).is_some();
+    let only_names_command = other_args.try_fold(&parser, |definition, arg| definition.find_subcommand(arg)).is_some();
     if only_names_command {
         return Ok(());
     }
@@ -260,8 +260,9 @@ pub fn parser() -> clap::Command {
         .after_help(pages.clone())
         .after_long_help(format!("{pages}\n{EXAMPLES}\n\n{WHICH_CLUSTER}\n\n{EXIT_CODES}"));
     for NounHelp { noun, about, page } in NOUNS {
-        parser = parser.mut_subcommand(noun, |node| {
-            node.about(*about)
+        parser = parser.mut_subcommand(noun, |definition| {
+            definition
+                .about(*about)
                 .after_help(format!("Manual: wardroom help {page}"))
                 .disable_help_subcommand(true)
                 .arg(read_only_flag())
@@ -269,10 +270,10 @@ pub fn parser() -> clap::Command {
     }
     for command in COMMANDS.iter() {
         parser = if command.noun.is_empty() {
-            parser.mut_subcommand(command.verb, |node| configure_command(node, command))
+            parser.mut_subcommand(command.verb, |definition| configure_command(definition, command))
         } else {
             parser.mut_subcommand(command.noun, |noun| {
-                noun.mut_subcommand(command.verb, |node| configure_command(node, command))
+                noun.mut_subcommand(command.verb, |definition| configure_command(definition, command))
             })
         };
     }
@@ -281,27 +282,27 @@ pub fn parser() -> clap::Command {
 
 /// Completes clap's definition of a command from its entry in the command table: adds the help text, the common options
 /// and the alias.
-fn configure_command(mut node: clap::Command, command: &Command) -> clap::Command {
-    node = node.about(command.help).args(review_flags(command.review));
-    let has_own_read_only = node.get_arguments().any(|option| option.get_long() == Some("read-only"));
+fn configure_command(mut definition: clap::Command, command: &Command) -> clap::Command {
+    definition = definition.about(command.help).args(review_flags(command.review));
+    let has_own_read_only = definition.get_arguments().any(|option| option.get_long() == Some("read-only"));
     if !has_own_read_only {
-        node = node.arg(read_only_flag());
+        definition = definition.arg(read_only_flag());
     }
     if prints_objects(command) {
-        node = node.arg(stale_flag());
+        definition = definition.arg(stale_flag());
     }
     if command.verb == "inspect" {
-        node = node.arg(format_flag());
+        definition = definition.arg(format_flag());
     }
-    node = node.mut_args(|argument| configure_argument(argument, command.noun));
+    definition = definition.mut_args(|argument| configure_argument(argument, command.noun));
 
     if !command.key.is_empty() {
-        node = node.after_help(format!("Console keys: {}", command.key.replace('.', ". (period)")));
+        definition = definition.after_help(format!("Console keys: {}", command.key.replace('.', ". (period)")));
     }
     if !command.alias.is_empty() {
-        node = node.visible_alias(command.alias);
+        definition = definition.visible_alias(command.alias);
     }
-    node
+    definition
 }
 
 /// Replaces the placeholder [`NOUN`] in an argument's usage, and makes the values of boolean options optional.

@@ -12,10 +12,10 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::did_you_mean;
 
-use super::foreign_syntax::{ANOTHER_ARGUMENT, FOREIGN_SYNTAX};
-use super::suggest::{self, find_command, find_node};
+use super::foreign_syntax::{FOREIGN_SYNTAX, SURPLUS_ARGUMENT};
+use super::suggest::{self, find_command, find_definition};
 use super::table::COMMANDS;
-use super::translate::{Shape, shape};
+use super::translate::{CommandParts, command_parts};
 use crate::command::Command;
 
 /// The options with which other tools name an object. In wardroom, the name is a positional argument.
@@ -25,36 +25,36 @@ const NAMING_OPTIONS: [&str; 7] = ["name", "id", "key", "secret-id", "secret-nam
 /// `arguments` is the command line as [`super::translate()`] has returned it.
 pub fn with_next_step(error: &clap::Error, arguments: &[OsString]) -> Option<Report> {
     let parser = super::parser();
-    let shape = shape(&parser, arguments)?;
-    let node = find_node(&parser, &shape.path)?;
+    let parts = command_parts(&parser, arguments)?;
+    let definition = find_definition(&parser, &parts.path)?;
     let invalid_arg = error_context(error, ContextKind::InvalidArg);
     match error.kind() {
-        ErrorKind::InvalidSubcommand if shape.path.is_empty() => {
+        ErrorKind::InvalidSubcommand if parts.path.is_empty() => {
             Some(suggest::unknown_command(&parser, &error_context(error, ContextKind::InvalidSubcommand)?))
         }
         ErrorKind::UnknownArgument => {
             let argument = invalid_arg?;
-            if shape.positionals.contains(&argument) {
-                Some(surplus_argument_error(node, &shape, &argument))
+            if parts.positionals.contains(&argument) {
+                Some(surplus_argument_error(definition, &parts, &argument))
             } else {
-                Some(unknown_option_error(&shape.path, &argument))
+                Some(unknown_option_error(&parts.path, &argument))
             }
         }
         ErrorKind::InvalidValue if error_context(error, ContextKind::InvalidValue)?.is_empty() => {
-            Some(parser_message(error).hint(format!("add a value{}", help_lines(node, &invalid_arg?))))
+            Some(parser_message(error).hint(format!("add a value{}", help_lines(definition, &invalid_arg?))))
         }
-        ErrorKind::InvalidValue => swapped_kind_error(node, &shape),
+        ErrorKind::InvalidValue => swapped_kind_error(definition, &parts),
         ErrorKind::ArgumentConflict => {
-            let hint = format!("omit one of the two; the command is {}", usage(node, &shape.path));
+            let hint = format!("omit one of the two; the command is {}", usage(definition, &parts.path));
             Some(parser_message(error).hint(hint))
         }
         ErrorKind::ValueValidation => not_a_number_error(error, &invalid_arg?),
         ErrorKind::MissingRequiredArgument => {
             let missing = invalid_arg?;
-            if let Some(report) = missing_name_error(&shape, &missing) {
+            if let Some(report) = missing_name_error(&parts, &missing) {
                 return Some(report);
             }
-            let hint = format!("use {}{}", usage(node, &shape.path), help_lines(node, &missing));
+            let hint = format!("use {}{}", usage(definition, &parts.path), help_lines(definition, &missing));
             Some(parser_message(error).hint(hint))
         }
         _ => None,
@@ -74,9 +74,9 @@ fn parser_message(error: &clap::Error) -> Report {
 
 /// Returns the help of each argument in `argument_list`, a comma-separated list from the parser's error. Each help text
 /// starts a new line, so that the result can be appended to a hint.
-fn help_lines(node: &clap::Command, argument_list: &str) -> String {
+fn help_lines(definition: &clap::Command, argument_list: &str) -> String {
     let mut lines = Vec::new();
-    for argument in node.get_arguments() {
+    for argument in definition.get_arguments() {
         let spelling = match argument.get_long() {
             Some(long) => format!("--{long} <{}>", value_name(argument)),
             None => format!("<{}>", value_name(argument)),
@@ -111,21 +111,21 @@ pub fn unknown_option_error(path: &str, argument: &str) -> Report {
     let option = argument.split('=').next().unwrap_or(argument);
     let report = Report::usage(format!("unexpected argument '{}' found", sanitize(option)));
     let parser = super::parser();
-    if let Some(node) = find_node(&parser, path)
-        && let Some(hint) = unknown_option_hint(&parser, node, path, option)
+    if let Some(definition) = find_definition(&parser, path)
+        && let Some(hint) = unknown_option_hint(&parser, definition, path, option)
     {
         return report.hint(hint);
     }
     report.hint(format!("{} lists the options", help_command(path)))
 }
 
-/// Guesses what the user meant by an unknown option, and returns a hint. `node` is clap's definition of the command
-/// `path`.
+/// Guesses what the user meant by an unknown option, and returns a hint. `definition` is clap's definition of the
+/// command `path`.
 ///
 /// The option may be in the wrong place, stand for a positional argument, be mistyped, or belong to another command of
 /// the same noun.
-fn unknown_option_hint(parser: &clap::Command, node: &clap::Command, path: &str, option: &str) -> Option<String> {
-    if node.has_subcommands() && !commands_with_option(parser, path, option).is_empty() {
+fn unknown_option_hint(parser: &clap::Command, definition: &clap::Command, path: &str, option: &str) -> Option<String> {
+    if definition.has_subcommands() && !commands_with_option(parser, path, option).is_empty() {
         return Some(format!("put {option} after the command"));
     }
     if has_option(parser, option) {
@@ -134,10 +134,10 @@ fn unknown_option_hint(parser: &clap::Command, node: &clap::Command, path: &str,
 
     let name = option.trim_start_matches('-');
     let (noun, _) = path.split_once(' ').unwrap_or_default();
-    if stands_for_positional(node, noun, name) {
-        return Some(format!("pass it as an argument, without {option}: {}", usage(node, path)));
+    if stands_for_positional(definition, noun, name) {
+        return Some(format!("pass it as an argument, without {option}: {}", usage(definition, path)));
     }
-    if let Some(hint) = similar_options_hint(parser, node, name) {
+    if let Some(hint) = similar_options_hint(parser, definition, name) {
         return Some(hint);
     }
 
@@ -156,9 +156,9 @@ fn unknown_option_hint(parser: &clap::Command, node: &clap::Command, path: &str,
     ))
 }
 
-/// Whether the command `node` has this option. `option` includes its dashes, as in `--name` or `-n`.
-fn has_option(node: &clap::Command, option: &str) -> bool {
-    node.get_arguments().any(|argument| match option.strip_prefix("--") {
+/// Whether the command `definition` has this option. `option` includes its dashes, as in `--name` or `-n`.
+fn has_option(definition: &clap::Command, option: &str) -> bool {
+    definition.get_arguments().any(|argument| match option.strip_prefix("--") {
         Some(long) => argument.get_long() == Some(long),
         None => argument.get_short().is_some_and(|short| option.trim_start_matches('-') == short.to_string()),
     })
@@ -169,24 +169,26 @@ fn commands_with_option(parser: &clap::Command, path_prefix: &str, option: &str)
     COMMANDS
         .iter()
         .filter(|command| command.path().starts_with(path_prefix))
-        .filter(|command| find_node(parser, &command.path()).is_some_and(|node| has_option(node, option)))
+        .filter(|command| {
+            find_definition(parser, &command.path()).is_some_and(|definition| has_option(definition, option))
+        })
         .collect()
 }
 
 /// Whether an unknown option, such as `--name` or `--file`, means something that the command takes as a positional
 /// argument. `option_name` has no dashes.
-fn stands_for_positional(node: &clap::Command, noun: &str, option_name: &str) -> bool {
+fn stands_for_positional(definition: &clap::Command, noun: &str, option_name: &str) -> bool {
     let names_object = NAMING_OPTIONS.contains(&option_name) || option_name == noun;
-    node.get_positionals().any(|positional| {
+    definition.get_positionals().any(|positional| {
         let has_same_name = value_name(positional).split('|').any(|name| name.eq_ignore_ascii_case(option_name));
         has_same_name || (names_object && !takes_program(positional))
     })
 }
 
 /// Returns a hint that names the options which are spelled like `option_name`, or `None` if there are none.
-fn similar_options_hint(parser: &clap::Command, node: &clap::Command, option_name: &str) -> Option<String> {
+fn similar_options_hint(parser: &clap::Command, definition: &clap::Command, option_name: &str) -> Option<String> {
     let global_options = parser.get_arguments().filter(|option| option.is_global_set());
-    let visible_options = node.get_arguments().chain(global_options).filter(|option| !option.is_hide_set());
+    let visible_options = definition.get_arguments().chain(global_options).filter(|option| !option.is_hide_set());
     let long_names = visible_options.filter_map(Arg::get_long).chain(["help"]);
     match did_you_mean::suggest_commands(option_name, long_names).as_slice() {
         [] => None,
@@ -201,40 +203,40 @@ fn takes_program(argument: &Arg) -> bool {
 }
 
 /// Returns the error for a positional argument beyond those that the command accepts.
-fn surplus_argument_error(node: &clap::Command, shape: &Shape, argument: &str) -> Report {
-    let path = &shape.path;
+fn surplus_argument_error(definition: &clap::Command, parts: &CommandParts, argument: &str) -> Report {
+    let path = &parts.path;
     let report = Report::usage(format!("too many arguments for `wardroom {path}`"));
     // The argument may be the value of an option, like the role in `operator add ada viewer`.
     if let Some(option) =
-        node.get_opts().find(|option| option.get_action().takes_values() && has_choice(option, argument))
+        definition.get_opts().find(|option| option.get_action().takes_values() && has_choice(option, argument))
         && let Some(long) = option.get_long()
     {
         return report.hint(format!("use --{long} {argument}"));
     }
 
-    let mut rules = FOREIGN_SYNTAX.iter().filter(|rule| rule.typed == ANOTHER_ARGUMENT && rule.scope.includes(path));
+    let mut rules = FOREIGN_SYNTAX.iter().filter(|rule| rule.typed == SURPLUS_ARGUMENT && rule.scope.includes(path));
     if let Some(hint) = rules.find_map(|rule| suggest::hint(path, rule.meaning)) {
         return report.hint(hint);
     }
 
-    let has_positionals = node.get_positionals().next().is_some();
-    let has_filter = node.get_opts().any(|option| option.get_long() == Some("filter"));
+    let has_positionals = definition.get_positionals().next().is_some();
+    let has_filter = definition.get_opts().any(|option| option.get_long() == Some("filter"));
     if has_filter && !has_positionals {
         return report.hint(format!("to list only some, use `wardroom {path} --filter name=NAME`"));
     }
-    report.hint(format!("use {}; {} lists the options", usage(node, path), help_command(path)))
+    report.hint(format!("use {}; {} lists the options", usage(definition, path), help_command(path)))
 }
 
 /// Returns an error if the user swapped the two arguments of a command of the form `NAME KIND`. For example, they typed
 /// `source add vault prod` instead of `source add prod vault`.
-fn swapped_kind_error(node: &clap::Command, shape: &Shape) -> Option<Report> {
-    let [first, second] = shape.positionals.as_slice() else { return None };
-    let first_is_kind = node.get_positionals().skip(1).any(|positional| has_choice(positional, first));
-    let second_is_kind = node.get_positionals().skip(1).any(|positional| has_choice(positional, second));
+fn swapped_kind_error(definition: &clap::Command, parts: &CommandParts) -> Option<Report> {
+    let [first, second] = parts.positionals.as_slice() else { return None };
+    let first_is_kind = definition.get_positionals().skip(1).any(|positional| has_choice(positional, first));
+    let second_is_kind = definition.get_positionals().skip(1).any(|positional| has_choice(positional, second));
     if !first_is_kind || second_is_kind {
         return None;
     }
-    let path = &shape.path;
+    let path = &parts.path;
     Some(Report::usage("the name comes before the kind").hint(format!("use `wardroom {path} NAME {first}`")))
 }
 
@@ -250,8 +252,8 @@ fn not_a_number_error(error: &clap::Error, argument: &str) -> Option<Report> {
 
 /// If the only missing argument is the name of an object, as in a bare `service logs`, returns an error that says how
 /// to list the names. `missing` is clap's list of the missing arguments.
-fn missing_name_error(shape: &Shape, missing: &str) -> Option<Report> {
-    let (noun, _) = shape.path.split_once(' ')?;
+fn missing_name_error(parts: &CommandParts, missing: &str) -> Option<Report> {
+    let (noun, _) = parts.path.split_once(' ')?;
     let list = find_command(&format!("{noun} ls"))?;
     // The placeholder for a name starts with the noun, as in `<SERVICE|TASK>`, except for a rotation's `<SECRET|ID>`.
     let is_object_name = missing.starts_with(&format!("<{}", noun.to_uppercase())) || noun == "rotation";
@@ -260,7 +262,7 @@ fn missing_name_error(shape: &Shape, missing: &str) -> Option<Report> {
     if !is_object_name || !is_single_name {
         return None;
     }
-    let report = Report::usage(format!("`wardroom {}` needs the argument {missing}", shape.path));
+    let report = Report::usage(format!("`wardroom {}` needs the argument {missing}", parts.path));
     Some(report.hint(format!("add a name; `wardroom {}` lists them", list.path())))
 }
 
@@ -278,14 +280,14 @@ fn value_name(argument: &Arg) -> String {
 }
 
 /// Formats the command with its required options and its arguments, such as `wardroom secret create NAME FILE`.
-fn usage(node: &clap::Command, path: &str) -> String {
+fn usage(definition: &clap::Command, path: &str) -> String {
     let mut words = vec!["wardroom".to_owned(), path.to_owned()];
-    for option in node.get_opts().filter(|option| option.is_required_set()) {
+    for option in definition.get_opts().filter(|option| option.is_required_set()) {
         if let Some(long) = option.get_long() {
             words.push(format!("--{long} {}", placeholder(option)));
         }
     }
-    for argument in node.get_positionals() {
+    for argument in definition.get_positionals() {
         if argument.is_last_set() {
             words.push("--".to_owned());
         }

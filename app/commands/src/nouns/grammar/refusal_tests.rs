@@ -98,7 +98,7 @@ fn the_rule_for_suggestions_knows_every_command_that_destroys() {
 #[test]
 fn only_a_habit_that_destroys_points_to_a_command_that_does() {
     for rule in FOREIGN_SYNTAX {
-        let Meaning::See(targets) = rule.meaning else { continue };
+        let Meaning::Suggest(targets) = rule.meaning else { continue };
         let destroys = |target: &&str| match find_command(target) {
             Some(command) => command.destroys,
             None => COMMANDS.iter().any(|command| command.verb == *target && command.destroys),

@@ -19,12 +19,12 @@ pub(super) fn find_command(path: &str) -> Option<&'static Command> {
 }
 
 /// Returns clap's definition of the subcommand at `path`, such as `secret` or `secret rm`.
-pub(super) fn find_node<'a>(parser: &'a clap::Command, path: &str) -> Option<&'a clap::Command> {
-    path.split_whitespace().try_fold(parser, |node, word| node.find_subcommand(word))
+pub(super) fn find_definition<'a>(parser: &'a clap::Command, path: &str) -> Option<&'a clap::Command> {
+    path.split_whitespace().try_fold(parser, |definition, word| definition.find_subcommand(word))
 }
 
 /// Returns the noun that `word` names in the singular or plural. For example, `secrets` gives `secret`.
-pub(super) fn noun_of(word: &str) -> Option<&'static str> {
+pub(super) fn singular_noun(word: &str) -> Option<&'static str> {
     let singular = word.strip_suffix('s').unwrap_or(word);
     NOUNS.iter().map(|help| help.noun).find(|noun| *noun == singular)
 }
@@ -45,7 +45,7 @@ pub fn commands_with_verb(verb: &str) -> Vec<&'static Command> {
     }
     let mut verbs = vec![verb];
     for rule in FOREIGN_SYNTAX.iter().filter(|rule| rule.has_spelling(verb)) {
-        if let (Scope::AnyNoun, Meaning::Same(native_verb)) = (rule.scope, rule.meaning) {
+        if let (Scope::AnyNoun, Meaning::AliasOf(native_verb)) = (rule.scope, rule.meaning) {
             verbs.push(native_verb);
         }
     }
@@ -80,16 +80,21 @@ pub(super) fn commands_hint(commands: &[&Command]) -> String {
 /// if `meaning` has no hint, or if none of the commands that it suggests exists.
 pub(super) fn hint(path: &str, meaning: Meaning) -> Option<String> {
     match meaning {
-        Meaning::Advice(hint) | Meaning::Because(_, hint) => Some(hint.to_owned()),
-        Meaning::See(targets) => {
+        Meaning::Refuse(hint) | Meaning::RefuseBecause(_, hint) => Some(hint.to_owned()),
+        Meaning::Suggest(targets) => {
             let commands: Vec<&Command> = targets.iter().filter_map(|target| resolve_target(path, target)).collect();
             if commands.is_empty() { None } else { Some(commands_hint(&commands)) }
         }
-        Meaning::Same(_) | Meaning::Like(_) | Meaning::Json | Meaning::Format | Meaning::Plan | Meaning::Yes => None,
+        Meaning::AliasOf(_)
+        | Meaning::ForeignNoun(_)
+        | Meaning::JsonFlag
+        | Meaning::FormatOption
+        | Meaning::PlanFlag
+        | Meaning::YesFlag => None,
     }
 }
 
-/// Finds a command that a [`Meaning::See`] rule suggests. `target` is first tried as a verb of the noun `path`, and
+/// Finds a command that a [`Meaning::Suggest`] rule suggests. `target` is first tried as a verb of the noun `path`, and
 /// then as a whole command.
 fn resolve_target(path: &str, target: &str) -> Option<&'static Command> {
     match find_command(&format!("{path} {target}")) {
@@ -153,8 +158,8 @@ fn unknown_command_hint(parser: &clap::Command, word: &str) -> String {
 }
 
 /// Returns the error for a `word` that follows a noun but is not one of its verbs. `next_word` is the word after it.
-pub(super) fn unknown_verb(node: &clap::Command, noun: &str, word: &str, next_word: &str) -> Report {
-    let verbs: Vec<&str> = node.get_subcommands().map(clap::Command::get_name).collect();
+pub(super) fn unknown_verb(definition: &clap::Command, noun: &str, word: &str, next_word: &str) -> Report {
+    let verbs: Vec<&str> = definition.get_subcommands().map(clap::Command::get_name).collect();
     let verbs_hint = format!("use one of these commands: {}", verbs.join(", "));
 
     let top_level_command = find_command(word);
@@ -171,9 +176,9 @@ pub(super) fn unknown_verb(node: &clap::Command, noun: &str, word: &str, next_wo
         return Report::usage(not_found_message(noun, word)).hint(hint);
     }
 
-    let hint = if let Some(hint) = typo_hint(node, noun, word) {
+    let hint = if let Some(hint) = typo_hint(definition, noun, word) {
         hint
-    } else if let Some(verb) = node.find_subcommand(next_word) {
+    } else if let Some(verb) = definition.find_subcommand(next_word) {
         format!("put the name after the command `wardroom {noun} {}`", verb.get_name())
     } else {
         verbs_hint
@@ -183,9 +188,9 @@ pub(super) fn unknown_verb(node: &clap::Command, noun: &str, word: &str, next_wo
 
 /// Returns a hint if `word` looks like a typo of a command that may follow `path`. That includes the commands of other
 /// tools that we recognize.
-fn typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
+fn typo_hint(definition: &clap::Command, path: &str, word: &str) -> Option<String> {
     let mut names = Vec::new();
-    for subcommand in node.get_subcommands() {
+    for subcommand in definition.get_subcommands() {
         names.push(subcommand.get_name());
         names.extend(subcommand.get_all_aliases());
     }
@@ -196,7 +201,7 @@ fn typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
         similar_names = did_you_mean::suggest_commands(word.strip_suffix('s').unwrap_or(word), nouns);
     }
     if similar_names.is_empty() {
-        foreign_typo_hint(node, path, word)
+        foreign_typo_hint(definition, path, word)
     } else {
         Some(did_you_mean_hint(path, &similar_names))
     }
@@ -204,13 +209,15 @@ fn typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
 
 /// If `word` looks like a typo of another tool's command, returns the hint that the correctly spelled command would
 /// get.
-fn foreign_typo_hint(node: &clap::Command, path: &str, word: &str) -> Option<String> {
+fn foreign_typo_hint(definition: &clap::Command, path: &str, word: &str) -> Option<String> {
     let rules = FOREIGN_SYNTAX.iter().filter(|rule| rule.scope.includes(path));
     // Unlike options and placeholders, commands start with a lowercase letter.
     let commands = rules.clone().flat_map(ForeignSyntax::spellings).filter(|text| text.starts_with(char::is_lowercase));
     let foreign_command = did_you_mean::correct_typo(word, commands)?;
     rules.filter(|rule| rule.has_spelling(foreign_command)).find_map(|rule| match rule.meaning {
-        Meaning::Same(native) if node.find_subcommand(native).is_some() => Some(did_you_mean_hint(path, &[native])),
+        Meaning::AliasOf(native) if definition.find_subcommand(native).is_some() => {
+            Some(did_you_mean_hint(path, &[native]))
+        }
         meaning => hint(path, meaning),
     })
 }

@@ -13,12 +13,13 @@ use wardroom_report::Report;
 
 use super::foreign_syntax::{FOREIGN_SYNTAX, ForeignSyntax, Meaning, Scope, VALUE_FROM_INPUT, WITH_VALUE};
 use super::suggest::{
-    self, NEXT_LINE, commands_hint, find_command, find_node, is_verb, missing_noun, not_found_message, noun_of,
+    self, NEXT_LINE, commands_hint, find_command, find_definition, is_verb, missing_noun, not_found_message,
+    singular_noun,
 };
 use crate::command::{Changes, Command, Review};
 
 /// The values of `--dry-run=` that request a dry run. With any other value, kubectl makes the change.
-const DRY_RUNS: [&str; 3] = ["true", "client", "server"];
+const DRY_RUN_VALUES: [&str; 3] = ["true", "client", "server"];
 const FORMATS: [&str; 3] = ["json", "jsonl", "table"];
 
 /// Rewrites the commands and options of other tools in `arguments` to wardroom's own spelling. Fails for one that has
@@ -26,17 +27,17 @@ const FORMATS: [&str; 3] = ["json", "jsonl", "table"];
 ///
 /// `arguments` doesn't include the name of the program.
 pub fn translate(parser: &clap::Command, arguments: &[OsString]) -> Result<Vec<OsString>, Report> {
-    let line = Line::read_all(parser, arguments)?;
+    let line = LineTranslator::read_all(parser, arguments)?;
     if let Some(foreign_noun) = line.foreign_noun {
         // The line has no verb that we know, so suggest the most common commands of the equivalent noun.
-        let hint = suggest::hint(&line.path, Meaning::See(&["ls", "create", "rotate", "help"]));
+        let hint = suggest::hint(&line.path, Meaning::Suggest(&["ls", "create", "rotate", "help"]));
         return Err(Report { hint, ..Report::usage(not_found_message("", foreign_noun)) });
     }
     match find_command(&line.path) {
         Some(command) => line.finish(command),
         // We can't translate `--dry-run` or `--yes` without knowing the command, and silently dropping them would be
         // dangerous. So we hand clap the original line, which it will reject.
-        None if line.dry_run.is_some() || line.yes => Ok(arguments.to_vec()),
+        None if line.foreign_dry_run.is_some() || line.has_foreign_yes => Ok(arguments.to_vec()),
         None => Ok(line.translated.into_iter().chain(line.unread).collect()),
     }
 }
@@ -51,16 +52,16 @@ pub fn translate_typed(args: &[String]) -> Result<Vec<String>, Report> {
 
 /// The structure of a command line: which command it names, and its positional arguments. It covers the line up to the
 /// first argument that we don't recognize.
-pub(super) struct Shape {
+pub(super) struct CommandParts {
     pub(super) path: String,
     pub(super) positionals: Vec<String>,
 }
 
 /// Splits a command line into its command and its positional arguments. Returns `None` if the translation refuses the
 /// line.
-pub(super) fn shape(parser: &clap::Command, arguments: &[OsString]) -> Option<Shape> {
-    let Line { path, positionals, .. } = Line::read_all(parser, arguments).ok()?;
-    Some(Shape { path, positionals })
+pub(super) fn command_parts(parser: &clap::Command, arguments: &[OsString]) -> Option<CommandParts> {
+    let LineTranslator { path, positionals, .. } = LineTranslator::read_all(parser, arguments).ok()?;
+    Some(CommandParts { path, positionals })
 }
 
 /// Whether to read the next argument.
@@ -73,10 +74,10 @@ enum Flow {
 }
 
 /// A command line that is being translated.
-struct Line<'a> {
+struct LineTranslator<'a> {
     root: &'a clap::Command,
     /// clap's definition of the noun or command that has been read so far.
-    node: &'a clap::Command,
+    definition: &'a clap::Command,
     /// The noun or command that has been read so far, such as `secret` or `secret rm`.
     path: String,
     unread: VecDeque<OsString>,
@@ -85,34 +86,34 @@ struct Line<'a> {
     path_end: usize,
     positionals: Vec<String>,
     /// The ids of wardroom's own flags that we have seen on the line so far.
-    flags: Vec<&'a str>,
+    seen_flags: Vec<&'a str>,
     /// Another tool's spelling of `--plan`, such as `--dry-run`, if the line contains one. It may come before the
     /// command, so we only insert `--plan` after reading the whole line.
-    dry_run: Option<&'static str>,
-    /// Whether the line contains another tool's spelling of `--yes`. As with `dry_run`, our own flag is inserted after
-    /// the whole line has been read.
-    yes: bool,
+    foreign_dry_run: Option<&'static str>,
+    /// Whether the line contains another tool's spelling of `--yes`. As with `foreign_dry_run`, our own flag is
+    /// inserted after the whole line has been read.
+    has_foreign_yes: bool,
     /// Whether the verb came before the noun, as in kubectl's `get secrets`.
     is_verb_first: bool,
-    /// The first word that matched a [`Meaning::Like`] rule, such as `kubectl` or `ssm`. Such a line is refused. We
-    /// only keep reading it to find a better hint.
+    /// The first word that matched a [`Meaning::ForeignNoun`] rule, such as `kubectl` or `ssm`. Such a line is refused.
+    /// We only keep reading it to find a better hint.
     foreign_noun: Option<&'static str>,
 }
 
-impl<'a> Line<'a> {
+impl<'a> LineTranslator<'a> {
     /// Reads and translates arguments until the line ends, or until the rest has to stay unchanged.
     fn read_all(parser: &'a clap::Command, arguments: &[OsString]) -> Result<Self, Report> {
-        let mut line = Line {
+        let mut line = LineTranslator {
             root: parser,
-            node: parser,
+            definition: parser,
             path: String::new(),
             unread: arguments.iter().cloned().collect(),
             translated: Vec::new(),
             path_end: 0,
             positionals: Vec::new(),
-            flags: Vec::new(),
-            dry_run: None,
-            yes: false,
+            seen_flags: Vec::new(),
+            foreign_dry_run: None,
+            has_foreign_yes: false,
             is_verb_first: false,
             foreign_noun: None,
         };
@@ -129,14 +130,14 @@ impl<'a> Line<'a> {
         let word = argument.to_string_lossy().into_owned();
         if word == "--" {
             self.positionals.extend(self.unread.iter().map(|word| word.to_string_lossy().into_owned()));
-            Ok(self.stop_at(argument))
+            Ok(self.copy_and_stop(argument))
         } else if word.starts_with('-') && word != "-" {
             self.read_option(&word, argument)
-        } else if self.node.has_subcommands() {
+        } else if self.definition.has_subcommands() {
             self.read_command(&word, argument)
-        } else if takes_program(self.node) {
+        } else if takes_program(self.definition) {
             // The rest of the line is the command line of another program, so it must stay unchanged.
-            Ok(self.stop_at(argument))
+            Ok(self.copy_and_stop(argument))
         } else {
             self.positionals.push(word);
             self.translated.push(argument);
@@ -145,13 +146,13 @@ impl<'a> Line<'a> {
     }
 
     /// Copies this argument unchanged, and ends the translation.
-    fn stop_at(&mut self, argument: OsString) -> Flow {
+    fn copy_and_stop(&mut self, argument: OsString) -> Flow {
         self.translated.push(argument);
         Flow::Stop
     }
 
     /// Pushes `words` onto the front of the unread arguments, so that they are read in place of the current argument.
-    fn replace_with(&mut self, words: &str) -> Flow {
+    fn continue_with_words(&mut self, words: &str) -> Flow {
         for word in words.split_whitespace().rev() {
             self.unread.push_front(word.into());
         }
@@ -168,19 +169,19 @@ impl<'a> Line<'a> {
 
     /// Reads a word where a noun, a verb or a command is expected.
     fn read_command(&mut self, word: &str, argument: OsString) -> Result<Flow, Report> {
-        if let Some(node) = self.node.find_subcommand(word) {
-            return self.enter_subcommand(node, argument);
+        if let Some(definition) = self.definition.find_subcommand(word) {
+            return self.enter_subcommand(definition, argument);
         }
 
         let next_word = self.next_word().to_owned();
         if self.path.is_empty() {
-            if let Some(noun) = noun_of(word) {
-                return Ok(self.replace_with(noun));
+            if let Some(noun) = singular_noun(word) {
+                return Ok(self.continue_with_words(noun));
             }
             // Don't treat another tool's top-level command as a verb that precedes a noun. In `logs backup`, for
             // example, `backup` is the name of a service.
             let has_swapped_already = self.is_verb_first;
-            if is_verb(word) && !is_foreign_command(word) && !has_swapped_already && is_object(&next_word) {
+            if is_verb(word) && !is_foreign_command(word) && !has_swapped_already && names_object_kind(&next_word) {
                 return Ok(self.swap_verb_and_noun(word, &next_word));
             }
         }
@@ -189,22 +190,22 @@ impl<'a> Line<'a> {
         }
 
         if !self.path.is_empty() {
-            return Err(suggest::unknown_verb(self.node, &self.path, word, &next_word));
+            return Err(suggest::unknown_verb(self.definition, &self.path, word, &next_word));
         }
         if is_verb(word) {
             return Err(missing_noun(word));
         }
-        Ok(self.stop_at(argument))
+        Ok(self.copy_and_stop(argument))
     }
 
     /// Accepts one of wardroom's own nouns or verbs, and appends it to `self.path`. If the line began with another
     /// tool's noun, this fails as soon as the command is complete, with a hint that names that command.
-    fn enter_subcommand(&mut self, node: &'a clap::Command, argument: OsString) -> Result<Flow, Report> {
-        self.node = node;
+    fn enter_subcommand(&mut self, definition: &'a clap::Command, argument: OsString) -> Result<Flow, Report> {
+        self.definition = definition;
         if !self.path.is_empty() {
             self.path.push(' ');
         }
-        self.path.push_str(node.get_name());
+        self.path.push_str(definition.get_name());
         self.translated.push(argument);
         self.path_end = self.translated.len();
 
@@ -223,15 +224,15 @@ impl<'a> Line<'a> {
         for rule in self.rules_in_scope() {
             let Some(typed) = rule.spellings().find(|typed| *typed == word || *typed == two_words) else { continue };
             match rule.meaning {
-                Meaning::Like(noun) => {
+                Meaning::ForeignNoun(noun) => {
                     self.foreign_noun.get_or_insert(typed);
-                    return Ok(Some(self.replace_with(noun)));
+                    return Ok(Some(self.continue_with_words(noun)));
                 }
-                Meaning::Same(native) if find_node(self.node, native).is_some() => {
+                Meaning::AliasOf(native) if find_definition(self.definition, native).is_some() => {
                     if typed == two_words {
                         self.unread.pop_front();
                     }
-                    return Ok(Some(self.replace_with(native)));
+                    return Ok(Some(self.continue_with_words(native)));
                 }
                 meaning => {
                     if let Some(report) = self.refusal(typed, meaning) {
@@ -251,7 +252,7 @@ impl<'a> Line<'a> {
         let has_name = !self.next_word().is_empty() && !self.next_word().starts_with('-');
         // Without a name, kubectl's `get` lists the objects.
         let verb = if verb == "get" && !has_name { "ls" } else { verb };
-        self.replace_with(&format!("{noun} {verb}"))
+        self.continue_with_words(&format!("{noun} {verb}"))
     }
 
     /// Reads an argument that starts with a dash. `word` is the same argument as text.
@@ -288,7 +289,7 @@ impl<'a> Line<'a> {
         if looks_like_value && self.takes_secret_value() {
             return Err(value_as_argument_error());
         }
-        Ok(self.stop_at(argument))
+        Ok(self.copy_and_stop(argument))
     }
 
     /// Reads one or more short options in one argument, such as `-q`, `-dq` or `-ojson`. wardroom's own options are
@@ -302,7 +303,7 @@ impl<'a> Line<'a> {
                     let includes_value = !after.is_empty();
                     return Ok(self.copy_option(option, argument, includes_value));
                 }
-                self.flags.push(option.get_id().as_str());
+                self.seen_flags.push(option.get_id().as_str());
                 continue;
             }
 
@@ -314,7 +315,7 @@ impl<'a> Line<'a> {
             }
             let value = if after.is_empty() {
                 None
-            } else if matches!(meaning, Meaning::Yes) && after.starts_with(char::is_alphabetic) {
+            } else if matches!(meaning, Meaning::YesFlag) && after.starts_with(char::is_alphabetic) {
                 // `-y` takes no value, so the letters after it are further options.
                 self.unread.push_front(format!("-{after}").into());
                 None
@@ -324,20 +325,20 @@ impl<'a> Line<'a> {
             let remainder = OsString::from(format!("-{}", &word[position..]));
             return self.apply_option_rule(typed, meaning, value, remainder);
         }
-        Ok(self.stop_at(argument))
+        Ok(self.copy_and_stop(argument))
     }
 
     /// Searches wardroom's own options: those of the current command, and the global ones.
     fn find_native_option(&self, matches: impl Fn(&Arg) -> bool) -> Option<&'a Arg> {
         let global_options = self.root.get_arguments().filter(|option| option.is_global_set());
-        self.node.get_arguments().chain(global_options).find(|option| matches(option))
+        self.definition.get_arguments().chain(global_options).find(|option| matches(option))
     }
 
     /// Copies one of wardroom's own options unchanged, and also the next argument if that is the option's value.
     fn copy_option(&mut self, option: &'a Arg, argument: OsString, includes_value: bool) -> Flow {
         self.translated.push(argument);
         if !needs_value(option) {
-            self.flags.push(option.get_id().as_str());
+            self.seen_flags.push(option.get_id().as_str());
         } else if !includes_value && let Some(value) = self.unread.pop_front() {
             self.translated.push(value);
         }
@@ -369,10 +370,10 @@ impl<'a> Line<'a> {
         argument: OsString,
     ) -> Result<Flow, Report> {
         match (meaning, value) {
-            (Meaning::Same(native), None) => self.unread.push_front(native.into()),
-            (Meaning::Same(native), Some(value)) => self.unread.push_front(format!("{native}={value}").into()),
-            (Meaning::Json, None) => self.translated.push("--format=json".into()),
-            (Meaning::Format, _) => {
+            (Meaning::AliasOf(native), None) => self.unread.push_front(native.into()),
+            (Meaning::AliasOf(native), Some(value)) => self.unread.push_front(format!("{native}={value}").into()),
+            (Meaning::JsonFlag, None) => self.translated.push("--format=json".into()),
+            (Meaning::FormatOption, _) => {
                 let format = value.unwrap_or(self.next_word()).to_owned();
                 if !FORMATS.contains(&format.as_str()) {
                     return Err(Report::usage(format!("{typed} accepts only json, jsonl or table")).hint(
@@ -385,16 +386,16 @@ impl<'a> Line<'a> {
                 }
                 self.translated.push(format!("--format={format}").into());
             }
-            (Meaning::Plan, Some(value)) if !DRY_RUNS.contains(&value) => {
+            (Meaning::PlanFlag, Some(value)) if !DRY_RUN_VALUES.contains(&value) => {
                 return Err(Report::usage(format!("{typed} does not accept this value; nothing was changed"))
                     .hint("use --plan to preview the change, or omit the option to make the change"));
             }
-            (Meaning::Plan, _) => self.dry_run = Some(typed),
-            (Meaning::Yes, None) => self.yes = true,
+            (Meaning::PlanFlag, _) => self.foreign_dry_run = Some(typed),
+            (Meaning::YesFlag, None) => self.has_foreign_yes = true,
             _ => {
                 return match self.refusal(typed, meaning) {
                     Some(report) => Err(report),
-                    None => Ok(self.stop_at(argument)),
+                    None => Ok(self.copy_and_stop(argument)),
                 };
             }
         }
@@ -405,7 +406,7 @@ impl<'a> Line<'a> {
     fn refusal(&self, typed: &str, meaning: Meaning) -> Option<Report> {
         let hint = suggest::hint(&self.path, meaning)?;
         let mut message = not_found_message(&self.path, typed);
-        if let Meaning::Because(reason, _) = meaning {
+        if let Meaning::RefuseBecause(reason, _) = meaning {
             message = format!("{message}, because {reason}");
         }
         Some(Report::usage(message).hint(hint))
@@ -424,17 +425,17 @@ impl<'a> Line<'a> {
             return Err(report.hint(commands_hint(&[command])));
         }
         // The parser's error would quote the surplus argument, which may be a secret value.
-        if self.takes_secret_value() && self.positionals.len() > positionals_max(self.node) {
+        if self.takes_secret_value() && self.positionals.len() > positionals_max(self.definition) {
             return Err(value_as_argument_error());
         }
 
-        if let Some(typed) = self.dry_run {
+        if let Some(typed) = self.foreign_dry_run {
             if command.review == Review::None {
                 return Err(no_dry_run_error(command, typed));
             }
             self.add_flag("plan");
         }
-        if self.yes && command.review == Review::PlanAndPrompt {
+        if self.has_foreign_yes && command.review == Review::PlanAndPrompt {
             self.add_flag("yes");
         }
         Ok(self.translated.into_iter().chain(self.unread).collect())
@@ -442,7 +443,7 @@ impl<'a> Line<'a> {
 
     /// Inserts a flag directly after the command's name, unless the line has it already.
     fn add_flag(&mut self, name: &str) {
-        if !self.flags.contains(&name) {
+        if !self.seen_flags.contains(&name) {
             self.translated.insert(self.path_end, format!("--{name}").into());
         }
     }
@@ -459,20 +460,22 @@ fn has_long_name(option: &Arg, name: &str) -> bool {
 }
 
 /// Whether the positional arguments of a command are the command line of another program.
-fn takes_program(node: &clap::Command) -> bool {
-    node.get_positionals().any(|argument| argument.is_trailing_var_arg_set() || argument.is_allow_hyphen_values_set())
+fn takes_program(definition: &clap::Command) -> bool {
+    definition
+        .get_positionals()
+        .any(|argument| argument.is_trailing_var_arg_set() || argument.is_allow_hyphen_values_set())
 }
 
 /// Returns how many positional arguments a command accepts.
-fn positionals_max(node: &clap::Command) -> usize {
-    let has_list = node.get_positionals().any(|argument| matches!(argument.get_action(), ArgAction::Append));
-    if has_list { usize::MAX } else { node.get_positionals().count() }
+fn positionals_max(definition: &clap::Command) -> usize {
+    let has_list = definition.get_positionals().any(|argument| matches!(argument.get_action(), ArgAction::Append));
+    if has_list { usize::MAX } else { definition.get_positionals().count() }
 }
 
 /// Whether the word names a kind of object, so that it can follow a verb as in `get secrets`. That covers wardroom's
 /// nouns and those of other tools, such as `pods`.
-fn is_object(word: &str) -> bool {
-    noun_of(word).is_some() || (!word.starts_with('-') && !is_verb(word) && is_foreign_command(word))
+fn names_object_kind(word: &str) -> bool {
+    singular_noun(word).is_some() || (!word.starts_with('-') && !is_verb(word) && is_foreign_command(word))
 }
 
 /// Whether the word is a top-level command of another tool that we have a rule for, such as `logs` or `kv`.

@@ -89,11 +89,11 @@ pub async fn set_role(nodes: &NodeChange, role: Role, session: &mut Session) -> 
 /// Fails if `reference` is a hostname that several nodes share, such as a dead manager and its replacement. Otherwise a
 /// command meant for the dead node could change the running one.
 async fn check_unambiguous(reference: &str, session: &Session) -> Result<(), Report> {
-    check_name(reference, &session.nodes().await?)
+    check_hostname_unique(reference, &session.nodes().await?)
 }
 
 /// Fails if `reference` is the hostname of several nodes and the id of none.
-fn check_name(reference: &str, nodes: &[v1::Node]) -> Result<(), Report> {
+fn check_hostname_unique(reference: &str, nodes: &[v1::Node]) -> Result<(), Report> {
     let matching_nodes: Vec<&v1::Node> = nodes
         .iter()
         .filter(|node| node.hostname.eq_ignore_ascii_case(reference))
@@ -221,10 +221,10 @@ mod tests {
             node("new", "m3", v1::NodeState::Ready),
             node("m1", "m1", v1::NodeState::Ready),
         ];
-        let report = check_name("M3", &nodes).unwrap_err();
+        let report = check_hostname_unique("M3", &nodes).unwrap_err();
         assert_eq!(report.exit, Exit::Usage);
         assert_eq!(report.hint.unwrap(), "specify one of these ids: old (down) or new (ready)");
-        assert!(check_name("old", &nodes).is_ok() && check_name("m1", &nodes).is_ok());
+        assert!(check_hostname_unique("old", &nodes).is_ok() && check_hostname_unique("m1", &nodes).is_ok());
     }
 
     #[test]

@@ -38,7 +38,7 @@ struct ExposedValue {
 impl ExposedValue {
     /// Returns what to put in a rotation request to replace this value: "generate one" or "fetch one from the source".
     /// Returns `None` if a person has to supply the new value.
-    fn replacement(&self) -> Option<v1::Value> {
+    fn automatic_replacement(&self) -> Option<v1::Value> {
         let current = self.secret.current_version()?;
         match self.secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
             Some(schedule::Source::Generate(length)) => Some(v1::Value::generated(*length)),
@@ -51,7 +51,7 @@ impl ExposedValue {
 
     /// Describes how the value is rotated, automatically or manually.
     fn rotation_text(&self) -> String {
-        match (self.replacement(), wardroom_view::sources::follow_settings(&self.secret)) {
+        match (self.automatic_replacement(), wardroom_view::sources::follow_settings(&self.secret)) {
             (Some(_), Some(follow)) => format!("gets a new value from {}", follow.from),
             (Some(_), None) => "gets a generated value".to_owned(),
             (None, Some(follow)) => format!("manual: change it at {}", follow.from),
@@ -62,12 +62,12 @@ impl ExposedValue {
 
 /// What we need to work out which values an operator may know: the cluster's history of who had access to what, and the
 /// secrets, sorted by name.
-struct Records {
+struct AccessHistory {
     view: ClusterView,
     secrets: Vec<v1::Secret>,
 }
 
-impl Records {
+impl AccessHistory {
     async fn read(session: &Session) -> Result<Self, Report> {
         let view = session.view(&[Kind::Cluster, Kind::Monitoring, Kind::Teams]).await?;
         let mut secrets = session.secrets().await?;
@@ -102,9 +102,9 @@ fn table(name: &str, exposed_values: &[ExposedValue]) -> Table {
 /// For each of these operators, who have just lost some access, prints a note that lists the current secret values they
 /// may still know.
 pub async fn note_exposed_values(operators: &[&str], session: &mut Session) -> Result<(), Report> {
-    let records = Records::read(session).await?;
+    let access_history = AccessHistory::read(session).await?;
     for name in operators {
-        let exposed_values = records.exposed_values(name).unwrap_or_default();
+        let exposed_values = access_history.exposed_values(name).unwrap_or_default();
         if exposed_values.is_empty() {
             continue;
         }
@@ -124,13 +124,13 @@ pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<
     // We don't need the result. This fails if the cluster keeps no history of removed operators.
     session.monitoring("history of removed operators").await?;
     let name = &arguments.name;
-    let exposed_values = Records::read(session).await?.exposed_values(name).ok_or_else(|| {
+    let exposed_values = AccessHistory::read(session).await?.exposed_values(name).ok_or_else(|| {
         Report::new(Exit::NotFound, format!("there is no record of an operator {name} who has lost access to values"))
             .hint("`wardroom operator ls` lists the operators who still have access")
     })?;
     let replaceable_names: Vec<String> = exposed_values
         .iter()
-        .filter(|value| value.replacement().is_some())
+        .filter(|value| value.automatic_replacement().is_some())
         .map(|value| value.secret.name.clone())
         .collect();
     if arguments.rotate && replaceable_names.is_empty() {
@@ -152,7 +152,7 @@ async fn rotate(
 ) -> Result<(), Report> {
     let mut plan = Plan::new(format!("Rotate the values that {name} could read"), "rotate them", name);
     for value in exposed_values {
-        let action = if value.replacement().is_some() { PlanAction::Swap } else { PlanAction::Keep };
+        let action = if value.automatic_replacement().is_some() { PlanAction::Swap } else { PlanAction::Keep };
         plan.step(action, &value.secret.name, value.rotation_text());
     }
     plan.warn(format!("the values that {name} knows are kept for rollback until you prune them"));
@@ -170,7 +170,7 @@ async fn rotate(
     batch::change(replaceable_names, session, async |session, secret| {
         // `exposed_values` is sorted by the name of the secret.
         let value = match exposed_values.binary_search_by(|value| natural_order(&value.secret.name, secret)) {
-            Ok(index) => exposed_values[index].replacement(),
+            Ok(index) => exposed_values[index].automatic_replacement(),
             Err(_) => None,
         };
         let request = v1::RotateSecretRequest { reference: secret.to_owned(), value, ..Default::default() };

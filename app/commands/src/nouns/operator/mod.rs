@@ -170,7 +170,7 @@ impl Issuance<'_> {
 
     /// Has the plan approved, and then sends the request that adds or renews the operator. Returns `None` if the change
     /// was only planned.
-    async fn send(
+    async fn approve_and_send(
         self,
         message: v1::AddOperatorRequest,
         add: &OperatorAdd,
@@ -266,7 +266,7 @@ async fn add_with_certificate(add: &OperatorAdd, issuance: Issuance<'_>, session
         renews: issuance.is_renewal(),
         ..Default::default()
     };
-    let Some(answer) = issuance.send(message, add, session).await? else { return Ok(()) };
+    let Some(answer) = issuance.approve_and_send(message, add, session).await? else { return Ok(()) };
 
     let bundle = Bundle {
         name: add.name.clone(),
@@ -340,7 +340,8 @@ async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> 
         unix_user: user.to_owned(),
         ..Default::default()
     };
-    let Some(v1::AddOperatorResponse { id, index, .. }) = Issuance::New.send(message, add, session).await? else {
+    let Some(v1::AddOperatorResponse { id, index, .. }) = Issuance::New.approve_and_send(message, add, session).await?
+    else {
         return Ok(());
     };
 

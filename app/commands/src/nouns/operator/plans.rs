@@ -56,7 +56,7 @@ impl Access {
 
     /// Adds steps to the plan that list the secrets and services that are gained and lost when the access changes from
     /// `self` to `after`.
-    fn add_difference(&self, after: &Self, plan: &mut Plan) {
+    fn add_gains_and_losses(&self, after: &Self, plan: &mut Plan) {
         let differences = [
             ("gains secrets", &after.secrets - &self.secrets),
             ("gains services", &after.services - &self.services),
@@ -89,7 +89,7 @@ pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
         ..Default::default()
     };
     let no_access = Access::default();
-    no_access.add_difference(&Access::of(&session.view(KINDS).await?, &operator), &mut plan);
+    no_access.add_gains_and_losses(&Access::of(&session.view(KINDS).await?, &operator), &mut plan);
     Ok(plan)
 }
 
@@ -121,7 +121,7 @@ pub async fn update(request: &v1::UpdateOperatorRequest, session: &Session) -> R
     if !after.team.is_empty() {
         find_team(&view, &after.team)?;
     }
-    Access::of(&view, &before).add_difference(&Access::of(&view, &after), &mut plan);
+    Access::of(&view, &before).add_gains_and_losses(&Access::of(&view, &after), &mut plan);
     Ok(plan)
 }
 
@@ -243,7 +243,7 @@ fn add_new_patterns(mut view: ClusterView, team: v1::Team, plan: &mut Plan) {
         }
     }
     teams.push(team);
-    before.add_difference(&Access::of_team(&view, &name), plan);
+    before.add_gains_and_losses(&Access::of_team(&view, &name), plan);
 }
 
 /// Whether `pattern` matches every name that `other` matches.

@@ -43,7 +43,7 @@ pub(super) async fn add_runner(add: &OperatorAdd, issuance: Issuance<'_>, sessio
         issuer_ca_pem: read_issuer_ca(add, session)?,
         ..Default::default()
     };
-    let Some(answer) = issuance.send(message, add, session).await? else { return Ok(()) };
+    let Some(answer) = issuance.approve_and_send(message, add, session).await? else { return Ok(()) };
 
     let token_bytes = answer.token.as_ref().map(|token| token.bytes.as_slice());
     let join = JoinToken::parse(token_bytes.unwrap_or_default());

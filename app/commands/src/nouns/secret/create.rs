@@ -41,7 +41,7 @@ pub struct SecretCreate {
     #[arg(long, value_name = "DATE|DURATION", value_parser = Expiry::parse)]
     pub expires: Option<Expiry>,
     #[command(flatten)]
-    pub next: RotationSchedule,
+    pub schedule: RotationSchedule,
     /// After a rotation, run this hook to revoke the old value with its provider
     #[arg(long, value_name = "NAME", value_parser = NonEmptyStringValueParser::new())]
     pub retire_hook: Option<String>,
@@ -74,8 +74,8 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
     let request = create_request(create)?;
     check_expiry_supported(create.expires, session).await?;
     check_retire_hook_supported(create.retire_hook.is_some(), session).await?;
-    check_rotate_hours_supported(create.next.rotate_hours.as_deref(), session).await?;
-    if create.next.from.is_some() && !session.target.capabilities().has_sources {
+    check_rotate_hours_supported(create.schedule.rotate_hours.as_deref(), session).await?;
+    if create.schedule.from.is_some() && !session.target.capabilities().has_sources {
         return Err(Session::not_on_docker_swarm("sources"));
     }
 

@@ -207,7 +207,7 @@ fn backup_json(backup: &BackupWithValue) -> Value {
 ///
 /// If the secret's values are credentials for another system, such as a database, erasing them isn't enough. In that
 /// case, this also adds the steps to contain a leak to the document, and prints them.
-pub(super) fn report_after_erasure(
+pub(super) fn report_backups_and_leak_steps(
     inputs: &VerdictInputs<'_>,
     secret: &v1::Secret,
     version: u32,

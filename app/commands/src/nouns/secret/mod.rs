@@ -119,6 +119,7 @@ pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), R
 /// Fails if `--expires` is used with a cluster that would ignore it.
 async fn check_expiry_supported(expires: Option<time::Expiry>, session: &Session) -> Result<(), Report> {
     if expires.is_some() {
+        // Expiry dates are part of monitoring, so this call fails if the cluster doesn't support them.
         session.monitoring("expiry dates").await?;
     }
     Ok(())
@@ -276,7 +277,7 @@ fn state(secret: &v1::Secret) -> &'static str {
 ///
 /// The name of a single version, such as `db_v2`, is refused. A user who types that probably means one version, and
 /// must not change or revoke all of them by accident.
-pub async fn whole_secret(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
+pub async fn secret_unless_version_name(reference: &str, session: &Session) -> Result<v1::Secret, Report> {
     let secret = session.secret(reference).await?;
     refuse_version_name(reference, &secret)?;
     Ok(secret)

@@ -17,7 +17,7 @@ use wardroom_view::secrets::version_names;
 
 use super::create::RotationSchedule;
 use super::requests::update_request;
-use super::{ALL_VERSIONS, note_if_expired, whole_secret};
+use super::{ALL_VERSIONS, note_if_expired, secret_unless_version_name};
 use super::{check_expiry_supported, check_retire_hook_supported, check_rotate_hours_supported};
 use crate::nouns::secret::requests::prune_request;
 use crate::output::Ask;
@@ -47,7 +47,7 @@ pub struct SecretUpdate {
     #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
     pub keep_for: Option<Duration>,
     #[command(flatten)]
-    pub next: RotationSchedule,
+    pub schedule: RotationSchedule,
     /// Turn automatic rotation off
     #[arg(long, conflicts_with_all = ["rotate_generate", "rotate_hook", "rotate_hours", "from"])]
     pub rotate_off: bool,
@@ -98,6 +98,7 @@ pub fn schedule_text(secret: &v1::Secret) -> String {
 /// do not poll such a source; they request a new value when the current one reaches that age.
 pub fn schedule_text_with_interval(secret: &v1::Secret) -> String {
     match schedule_source(secret) {
+        // `every_ms` is the polling interval, and is 0 for a source that is not polled.
         Some(schedule::Source::Follow(follow)) if follow.every_ms == 0 && secret.max_age_ms > 0 => {
             format!("{}, {}", duration_text(secret.max_age_ms), schedule_text(secret))
         }
@@ -270,9 +271,9 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
 pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
     check_expiry_supported(update.expires, session).await?;
     check_retire_hook_supported(update.retire_hook.is_some(), session).await?;
-    check_rotate_hours_supported(update.next.rotate_hours.as_deref(), session).await?;
+    check_rotate_hours_supported(update.schedule.rotate_hours.as_deref(), session).await?;
     let message = update_request(update)?;
-    let secret = whole_secret(&update.reference, session).await?;
+    let secret = secret_unless_version_name(&update.reference, session).await?;
     if !session.approve(Ask::Never, Calls::of(&message), async { Ok(update_plan(&secret, &message)) }).await? {
         return Ok(());
     }
@@ -304,6 +305,7 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
 /// a disconnected worker erases the secret, and such a worker only knows the old setting.
 async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
     let view = session.view(&[Kind::Node, Kind::FileRecord]).await?;
+    // `pending` has the files that workers may still hold.
     let mut files = Copies::find(&view, secret_id, ALL_VERSIONS).pending;
     files.retain(|file| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down));
     let locations = copies::locations(&view, files);

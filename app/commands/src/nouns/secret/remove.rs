@@ -9,8 +9,8 @@ use wardroom_view::copies::{self, Copies};
 use wardroom_view::format::{count, service_name};
 use wardroom_view::{backups, credentials, time};
 
+use super::secret_unless_version_name;
 use super::unconfirmed_copies::{self, RemovedSecret};
-use super::whole_secret;
 use crate::batch;
 use crate::output::{Ask, Plan, PlanRefusal};
 use crate::session::{Calls, Session};
@@ -24,7 +24,7 @@ pub const PLAN_KINDS: &[Kind] =
 pub async fn run(references: &[String], session: &mut Session) -> Result<(), Report> {
     let mut removed = Vec::new();
     let outcome = batch::change(references, session, async |session, reference| {
-        let secret = whole_secret(reference, session).await?;
+        let secret = secret_unless_version_name(reference, session).await?;
         let calls = Calls::of(&v1::RemoveSecretRequest { reference: secret.id.clone() });
         if !session.approve(Ask::on_terminal_if(is_generated(&secret)), calls, plan(&secret, session)).await? {
             return Ok(None);
@@ -129,7 +129,7 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
 }
 
 /// Returns a message if the secret's retire hook (the program that revokes a key at its provider) hasn't revoked one of
-/// the secret's keys yet. The message names the last such key, or the current version if no key is recorded as open.
+/// the secret's keys yet. The message names the last open (still valid) key, or else the current version.
 pub fn unretired_key_message(secret: &v1::Secret) -> Option<String> {
     let hook = secret.retire_hook.as_ref()?;
     let last_open_key = credentials::of_secret(secret)

@@ -19,9 +19,9 @@ use crate::time::Expiry;
 /// Builds the request for `secret create`. The caller adds the value. An omitted option becomes 0 or an empty string.
 pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, Report> {
     let labels = labels::parse(&create.labels)?;
-    let schedule = schedule(&RotationSchedule { from: source_path(create), ..create.next.clone() });
+    let schedule = schedule(&RotationSchedule { from: source_path(create), ..create.schedule.clone() });
     // Only a schedule that follows a source works without a maximum age.
-    let needs_max_age = schedule.is_some() && create.next.from.is_none();
+    let needs_max_age = schedule.is_some() && create.schedule.from.is_none();
     if needs_max_age && create.max_age.is_none() {
         return Err(Report::usage("--rotate-generate and --rotate-hook require a maximum age")
             .hint("add one, for example --max-age 90d"));
@@ -35,13 +35,13 @@ pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, 
         schedule,
         ends_at_ms: create.expires.unwrap_or(Expiry::Never).at_ms(),
         retire_hook: create.retire_hook.clone().unwrap_or_default(),
-        rotate_hours: rotate_hours(&create.next).unwrap_or_default(),
+        rotate_hours: rotate_hours(&create.schedule).unwrap_or_default(),
     })
 }
 
 /// Returns the path from `--from`. With `--trim`, it gets a suffix that tells the managers to trim each value.
 pub fn source_path(create: &SecretCreate) -> Option<String> {
-    let from = create.next.from.as_ref()?;
+    let from = create.schedule.from.as_ref()?;
     let suffix = if create.source.trim { TRIM_SUFFIX } else { "" };
     Some(format!("{from}{suffix}"))
 }
@@ -62,11 +62,11 @@ pub fn update_request(update: &SecretUpdate) -> Result<v1::UpdateSecretRequest, 
         keep_versions: update.keep,
         lease_ms: update.lease.map(duration::millis),
         keep_ms: update.keep_for.map(duration::millis),
-        schedule: schedule(&update.next),
+        schedule: schedule(&update.schedule),
         schedule_off: update.rotate_off,
         ends_at_ms: update.expires.map(Expiry::at_ms),
         retire_hook,
-        rotate_hours: rotate_hours(&update.next),
+        rotate_hours: rotate_hours(&update.schedule),
     };
 
     let unchanged = v1::UpdateSecretRequest { reference: update.reference.clone(), ..Default::default() };

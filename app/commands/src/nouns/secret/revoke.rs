@@ -10,7 +10,7 @@ use wardroom_view::copies::{self, ErasureStatus};
 use wardroom_view::exposure::remains::{self, Remainder};
 use wardroom_view::plan_text::PlannedRevocation;
 
-use super::exposure::report_after_erasure;
+use super::exposure::report_backups_and_leak_steps;
 use super::{ALL_VERSIONS, holders};
 use crate::nouns::secret;
 use crate::nouns::secret::requests::split_version;
@@ -38,7 +38,11 @@ pub struct SecretRevoke {
 pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), Report> {
     let (name, version) = split_version(&arguments.name)?;
     let revokes_all = version == ALL_VERSIONS;
-    let secret = if revokes_all { secret::whole_secret(name, session).await? } else { session.secret(name).await? };
+    let secret = if revokes_all {
+        secret::secret_unless_version_name(name, session).await?
+    } else {
+        session.secret(name).await?
+    };
     // If the user typed an id prefix, replace it with the secret's name, and keep any `@N`.
     let display_name = arguments.name.replacen(name, secret::display_name(name, &secret), 1);
     session.check_confirmable()?;
@@ -172,7 +176,7 @@ fn print_result(
         "written_off": history.written_off,
         "was_in_swarm": history.was_in_swarm,
     });
-    report_after_erasure(inputs, secret, version, &mut document, output)?;
+    report_backups_and_leak_steps(inputs, secret, version, &mut document, output)?;
     if let Some((dek_order, managers)) = &revocation.shredding {
         document["shred"] =
             json!({ "order": dek_order, "complete": managers.is_complete(), "managers": managers.json() });

@@ -11,7 +11,7 @@ use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::ErasureStatus;
 use wardroom_view::plan_text::{self, PlannedRotation};
 
-use super::exposure::report_after_erasure;
+use super::exposure::report_backups_and_leak_steps;
 use super::note_if_expired;
 use super::unconfirmed_copies;
 use crate::arguments::Source;
@@ -220,7 +220,9 @@ async fn wait_and_report(
         document["never_confirmed"] = json!(ErasureStatus::after_rotation(&ending.view, rotation).lost_locations);
         if session.target.capabilities().confirms_erasures {
             document["old_erased"] = is_done.into();
-            ending.with_inputs(|inputs| report_after_erasure(inputs, secret, rotation.from, &mut document, output))?;
+            ending.with_inputs(|inputs| {
+                report_backups_and_leak_steps(inputs, secret, rotation.from, &mut document, output)
+            })?;
         }
     }
 

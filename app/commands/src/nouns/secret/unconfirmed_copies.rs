@@ -110,7 +110,7 @@ pub struct RemovedSecret {
     /// The Raft index of the removal, or 0 if it is unknown.
     index: u64,
     /// Set if the secret is gone, but one of its database accounts couldn't be disabled and may still work.
-    unfinished: Option<Report>,
+    open_account_error: Option<Report>,
 }
 
 impl RemovedSecret {
@@ -118,8 +118,10 @@ impl RemovedSecret {
     /// database accounts couldn't be disabled, this succeeds, and [`check_removed`] reports the problem later.
     pub async fn remove(secret: v1::Secret, reference: &str, session: &Session) -> Result<Self, CallError> {
         match session.call(v1::RemoveSecretRequest { reference: reference.to_owned() }).await {
-            Ok(answer) => Ok(Self { secret, index: answer.index, unfinished: None }),
-            Err(error @ CallError::Unfinished(_)) => Ok(Self { secret, index: 0, unfinished: Some(error.into()) }),
+            Ok(answer) => Ok(Self { secret, index: answer.index, open_account_error: None }),
+            Err(error @ CallError::Unfinished(_)) => {
+                Ok(Self { secret, index: 0, open_account_error: Some(error.into()) })
+            }
             Err(error) => Err(error),
         }
     }
@@ -128,9 +130,9 @@ impl RemovedSecret {
 /// Reports what the removed secrets have left behind. A copy whose erasure isn't confirmed causes a warning, and a
 /// database account that still works causes an error.
 pub async fn check_removed(mut removed: Vec<RemovedSecret>, session: &mut Session) -> Result<(), Report> {
-    let unfinished = removed.iter_mut().filter_map(|removal| removal.unfinished.take()).collect();
+    let open_account_error = removed.iter_mut().filter_map(|removal| removal.open_account_error.take()).collect();
     warn_of_copies(removed, session).await;
-    crate::batch::combine_errors(unfinished)
+    crate::batch::combine_errors(open_account_error)
 }
 
 /// Waits briefly for the workers to confirm the erasure of removed secrets, and warns about the copies that remain.

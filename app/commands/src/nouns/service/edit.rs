@@ -9,13 +9,22 @@ use super::retry_on_conflict::grant_edits;
 use crate::output::{Ask, Change, Plan};
 use crate::session::Session;
 
-/// Replaces the spec of the service with this id. `expected` is the version of the service that the user edited, and
-/// the managers refuse the update if the service has changed since then.
-pub async fn replace_spec(id: String, spec: v1::ServiceSpec, expected: u64, session: &Session) -> Result<(), Report> {
+/// Replaces the spec of the service with this id. `expected_version` is the version of the service that the user
+/// edited, and the managers refuse the update if the service has changed since then.
+pub async fn replace_spec(
+    id: String,
+    spec: v1::ServiceSpec,
+    expected_version: u64,
+    session: &Session,
+) -> Result<(), Report> {
     let mut plan = Plan::new(format!("Change {}", spec.name), "change it", &spec.name).with_kind(Kind::Service);
     plan.grants = grant_edits(&session.service(&id).await?, &spec);
-    let mut request =
-        v1::UpdateServiceRequest { reference: id, spec: Some(spec), expected: Some(expected), ..Default::default() };
+    let mut request = v1::UpdateServiceRequest {
+        reference: id,
+        spec: Some(spec),
+        expected: Some(expected_version),
+        ..Default::default()
+    };
     if session.approve_request(Ask::Never, &mut request, plan).await? {
         let answer = session.call(request).await?;
         session.output.accepted(answer.index, Change::Service { id: answer.id });

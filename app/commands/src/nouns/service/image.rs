@@ -51,12 +51,13 @@ pub async fn credentials(
 }
 
 /// The `current` image for [`resolve`] if there is no digest to fall back on.
-pub const NO_FALLBACK: &str = "";
+pub const NO_CURRENT_IMAGE: &str = "";
 
 /// Replaces the tag in `run.image` with the digest that the tag currently has in the registry.
 ///
-/// `current` is the image that the service runs now, or [`NO_FALLBACK`]. If the registry can't be reached, this prints
-/// a note, and keeps the digest of `current` if that has the same tag, so that the tasks aren't replaced for no reason.
+/// `current` is the image that the service runs now, or [`NO_CURRENT_IMAGE`]. If the registry can't be reached, this
+/// prints a note, and keeps the digest of `current` if that has the same tag, so that the tasks aren't replaced for no
+/// reason.
 pub async fn resolve(
     run: &mut v1::RunSpec,
     current: &str,

@@ -29,7 +29,9 @@ pub async fn services(references: &[String], session: &mut Session) -> Result<()
 /// The output of `service inspect --pretty`, while it is being built. Values are stripped of control characters as they
 /// are added.
 #[derive(Default)]
-struct Page(String);
+struct Page {
+    text: String,
+}
 
 impl Page {
     /// Adds a line with a name and its value, using tabs to align the values. Adds nothing if the value is empty.
@@ -38,12 +40,12 @@ impl Page {
             const TAB_WIDTH: usize = 8;
             let tabs = if name.len() + ":".len() < TAB_WIDTH { "\t\t" } else { "\t" };
             // Writing to a string cannot fail.
-            let _ = writeln!(self.0, "{name}:{tabs}{}", sanitize(value));
+            let _ = writeln!(self.text, "{name}:{tabs}{}", sanitize(value));
         }
     }
 
     fn heading(&mut self, text: &str) {
-        let _ = writeln!(self.0, "{text}:");
+        let _ = writeln!(self.text, "{text}:");
     }
 }
 
@@ -83,7 +85,7 @@ fn render_page(service: &v1::Service, now_ms: i64) -> String {
     page.field("Networks", &run.networks.join(" "));
     add_ports(&mut page, &run);
     add_health_check(&mut page, &spec);
-    page.0
+    page.text
 }
 
 fn add_labels(page: &mut Page, heading: &str, labels: &std::collections::BTreeMap<String, String>) {
@@ -92,7 +94,7 @@ fn add_labels(page: &mut Page, heading: &str, labels: &std::collections::BTreeMa
     }
     page.heading(heading);
     for (key, value) in labels {
-        let _ = writeln!(page.0, " {}={}", sanitize(key), sanitize(value));
+        let _ = writeln!(page.text, " {}={}", sanitize(key), sanitize(value));
     }
 }
 
@@ -221,7 +223,7 @@ fn add_ports(page: &mut Page, run: &v1::RunSpec) {
         let protocol = enum_names::protocol_name(port.protocol);
         let mode = if port.on_host { "host" } else { "ingress" };
         let _ = writeln!(
-            page.0,
+            page.text,
             " PublishedPort = {}\n  Protocol = {protocol}\n  TargetPort = {}\n  PublishMode = {mode}",
             port.published, port.target
         );
@@ -238,7 +240,7 @@ fn add_health_check(page: &mut Page, spec: &v1::ServiceSpec) {
         if let Some((_, name)) = setting.field.split_once("/Healthcheck/")
             && !value.is_empty()
         {
-            let _ = writeln!(page.0, "  {name} = {}", sanitize(&value));
+            let _ = writeln!(page.text, "  {name} = {}", sanitize(&value));
         }
     }
 }

@@ -74,7 +74,7 @@ pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Repor
         None => 0,
     };
     let subject = ServiceOrTask::of(&logs.reference, session).await?;
-    let prefix = Prefix::new(&subject, logs, session).await?;
+    let prefixer = LinePrefixer::new(&subject, logs, session).await?;
     let message = v1::LogsRequest {
         references: vec![subject.task_id.clone().unwrap_or(subject.service_id)],
         follow: logs.follow,
@@ -89,7 +89,7 @@ pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Repor
     let mut feed = LogFeed::open(session.client.clone(), message).await?;
     if logs.follow {
         while let Some(line) = feed.next_line().await {
-            print_line(&line?, &prefix, session)?;
+            print_line(&line?, &prefixer, session)?;
         }
         return Ok(());
     }
@@ -105,34 +105,34 @@ pub async fn logs(logs: &ServiceLogs, session: &mut Session) -> Result<(), Repor
     }
     lines.sort_by_key(|line| line.at_ms);
     for line in &lines {
-        print_line(line, &prefix, session)?;
+        print_line(line, &prefixer, session)?;
     }
     result
 }
 
 /// Formats the prefix that shows which task and node a log line comes from.
-struct Prefix<'a> {
+struct LinePrefixer<'a> {
     options: &'a ServiceLogs,
     service_id: String,
     view: ClusterView,
     /// The width to which the task labels are padded. It is the length of the longest label at the time the command
     /// started.
-    width: usize,
+    label_width: usize,
 }
 
-impl<'a> Prefix<'a> {
+impl<'a> LinePrefixer<'a> {
     async fn new(subject: &ServiceOrTask, options: &'a ServiceLogs, session: &Session) -> Result<Self, Report> {
         let view = session.view(&[Kind::Node]).await?;
-        let mut prefix = Self { options, service_id: subject.service_id.clone(), view, width: 0 };
+        let mut prefixer = Self { options, service_id: subject.service_id.clone(), view, label_width: 0 };
         let request = v1::ListRequest { service: subject.service_id.clone(), ..Default::default() };
         let tasks = tasks::list_sorted(session, request).await?;
         for task in &tasks {
             if subject.task_id.as_ref().is_none_or(|id| *id == task.id) {
-                let label = prefix.task_label(&task.name, &task.id, &task.node_id);
-                prefix.width = prefix.width.max(label.chars().count());
+                let label = prefixer.task_label(&task.name, &task.id, &task.node_id);
+                prefixer.label_width = prefixer.label_width.max(label.chars().count());
             }
         }
-        Ok(prefix)
+        Ok(prefixer)
     }
 
     /// Returns the label that identifies a task and its node in a log line. For example, `web.1.x3rq5abc1234@worker-1`.
@@ -163,15 +163,15 @@ impl<'a> Prefix<'a> {
             String::new()
         };
         let label = self.task_label(&line.task_name, &line.task_id, &line.node_id);
-        let width = self.width;
-        sanitize(&format!("{at}{label:<width$}    |{details} ")).into_owned()
+        let label_width = self.label_width;
+        sanitize(&format!("{at}{label:<label_width$}    |{details} ")).into_owned()
     }
 }
 
 /// Describes the exit of a task, such as `web.1 on worker-1 exited: exit code 3`.
-fn exit_message(line: &v1::LogLine, prefix: &Prefix<'_>) -> String {
-    let at = if prefix.options.timestamps { format!("{} ", time::rfc3339(line.at_ms)) } else { String::new() };
-    let node = prefix.view.hostname(&line.node_id);
+fn exit_message(line: &v1::LogLine, prefixer: &LinePrefixer<'_>) -> String {
+    let at = if prefixer.options.timestamps { format!("{} ", time::rfc3339(line.at_ms)) } else { String::new() };
+    let node = prefixer.view.hostname(&line.node_id);
     let reason = String::from_utf8_lossy(&line.text);
     format!("{at}{} on {node} exited: {reason}", line.task_name)
 }
@@ -196,9 +196,9 @@ fn line_json(line: &v1::LogLine, view: &ClusterView) -> Value {
 }
 
 /// Prints one log line. On the command line, a task's standard error goes to standard error.
-fn print_line(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) -> Result<(), Report> {
+fn print_line(line: &v1::LogLine, prefixer: &LinePrefixer<'_>, session: &mut Session) -> Result<(), Report> {
     if session.output.is_json() {
-        return session.output.json_line(&line_json(line, &prefix.view));
+        return session.output.json_line(&line_json(line, &prefixer.view));
     }
     if line.lost {
         session.output.note(&format!("older lines of {} are no longer available", line.task_name));
@@ -207,11 +207,11 @@ fn print_line(line: &v1::LogLine, prefix: &Prefix<'_>, session: &mut Session) ->
         // The message goes to standard error. Flush standard output first, so that the task's last lines appear before
         // it.
         session.output.flush()?;
-        session.output.info(&exit_message(line, prefix));
+        session.output.info(&exit_message(line, prefixer));
         return Ok(());
     }
 
-    let mut text = prefix.text(line).into_bytes();
+    let mut text = prefixer.text(line).into_bytes();
     let is_from_stderr = line.error;
     let is_terminal = if is_from_stderr { io::stderr().is_terminal() } else { io::stdout().is_terminal() };
     if is_terminal {
@@ -263,9 +263,9 @@ mod tests {
 
     use super::*;
 
-    fn prefix(options: &ServiceLogs, width: usize) -> Prefix<'_> {
+    fn prefixer(options: &ServiceLogs, label_width: usize) -> LinePrefixer<'_> {
         let view = crate::fixture::nodes(&[("n", "worker-1")]);
-        Prefix { options, service_id: "s".into(), view, width }
+        LinePrefixer { options, service_id: "s".into(), view, label_width }
     }
 
     fn line() -> v1::LogLine {
@@ -281,19 +281,22 @@ mod tests {
     #[test]
     fn lines_have_the_same_prefix_as_in_docker() {
         let usual = ServiceLogs::default();
-        assert_eq!(prefix(&usual, 30).text(&line()), "web.1.x3rq5abc1234@worker-1       | ");
+        assert_eq!(prefixer(&usual, 30).text(&line()), "web.1.x3rq5abc1234@worker-1       | ");
         let short = ServiceLogs { no_task_ids: true, timestamps: true, ..ServiceLogs::default() };
-        assert_eq!(prefix(&short, 0).text(&line()), "2026-01-02T03:04:05.595Z web.1@worker-1    | ");
+        assert_eq!(prefixer(&short, 0).text(&line()), "2026-01-02T03:04:05.595Z web.1@worker-1    | ");
         let ids = ServiceLogs { no_resolve: true, no_trunc: true, ..ServiceLogs::default() };
-        assert_eq!(prefix(&ids, 0).text(&line()), "x3rq5abc1234zzz@n    | ");
+        assert_eq!(prefixer(&ids, 0).text(&line()), "x3rq5abc1234zzz@n    | ");
         let raw = ServiceLogs { raw: true, ..ServiceLogs::default() };
-        assert_eq!(prefix(&raw, 30).text(&line()), "");
+        assert_eq!(prefixer(&raw, 30).text(&line()), "");
     }
 
     #[test]
     fn the_end_of_a_task_differs_from_its_output() {
         let line = v1::LogLine { text: b"exit code 3".to_vec(), ended: true, ..line() };
-        assert_eq!(exit_message(&line, &prefix(&ServiceLogs::default(), 30)), "web.1 on worker-1 exited: exit code 3");
+        assert_eq!(
+            exit_message(&line, &prefixer(&ServiceLogs::default(), 30)),
+            "web.1 on worker-1 exited: exit code 3"
+        );
     }
 
     #[test]

@@ -172,7 +172,7 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
 
     let run = spec.run.get_or_insert_default();
     if !options.no_resolve_image {
-        image::resolve(run, image::NO_FALLBACK, credentials.as_ref(), session).await;
+        image::resolve(run, image::NO_CURRENT_IMAGE, credentials.as_ref(), session).await;
     }
     session.note_granted(&spec.grants).await;
     let message =

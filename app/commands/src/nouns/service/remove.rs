@@ -14,7 +14,8 @@ use crate::batch;
 use crate::output::{Ask, Plan};
 use crate::session::{Calls, Session};
 
-const SWARM_KEEPS: &str = "keeps any secrets that it still has, but no longer receives new versions or revocations";
+const SYNCED_SECRETS_REMAIN: &str =
+    "keeps any secrets that it still has, but no longer receives new versions or revocations";
 
 pub async fn run(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::change(references, session, async |session, reference| {
@@ -26,7 +27,7 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
             session.find::<v1::Service>(reference).await.is_ok_and(|service| swarm::is_sync_service(&service));
         let answer = session.call_about(message, Kind::Service, reference).await?;
         if syncs_to_swarm {
-            session.output.note(&format!("the Docker Swarm {SWARM_KEEPS}"));
+            session.output.note(&format!("the Docker Swarm {SYNCED_SECRETS_REMAIN}"));
         }
         session.output.done(format!("removed service {reference}"));
         Ok(Some(answer.id))
@@ -59,7 +60,7 @@ pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &
         };
         plan.step(PlanAction::Cut, service_name(service), format!("{}{on_hosts}", count(tasks.len(), "task")));
         if swarm::is_sync_service(service) {
-            plan.step(PlanAction::Keep, DOCKER_SWARM, SWARM_KEEPS);
+            plan.step(PlanAction::Keep, DOCKER_SWARM, SYNCED_SECRETS_REMAIN);
         }
         let Some(spec) = &service.spec else { continue };
         secrets.extend(spec.grants.iter().map(|grant| (&grant.secret_name, &grant.secret_id)));

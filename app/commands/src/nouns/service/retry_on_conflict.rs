@@ -116,32 +116,32 @@ struct Leaf {
 }
 
 fn leaves(spec: &v1::ServiceSpec) -> BTreeSet<Leaf> {
-    let mut parts = BTreeSet::new();
-    collect_leaves(&inspect::service::spec(spec), String::new(), &mut parts);
-    parts
+    let mut leaves = BTreeSet::new();
+    collect_leaves(&inspect::service::spec(spec), String::new(), &mut leaves);
+    leaves
 }
 
-/// Breaks the JSON `value` down into individual settings, and adds them to `parts`. `path` is the value's own location
+/// Breaks the JSON `value` down into individual settings, and adds them to `leaves`. `path` is the value's own location
 /// within the spec.
-fn collect_leaves(value: &Value, path: String, parts: &mut BTreeSet<Leaf>) {
+fn collect_leaves(value: &Value, path: String, leaves: &mut BTreeSet<Leaf>) {
     match value {
         Value::Object(fields) => {
             for (key, field) in fields {
                 let field_path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-                collect_leaves(field, field_path, parts);
+                collect_leaves(field, field_path, leaves);
             }
         }
         // The order of arguments matters, so a command counts as one part. `Test` is the command of a health check.
         Value::Array(_) if path.ends_with("Command") || path.ends_with("Test") => {
-            parts.insert(Leaf { path, json: value.to_string() });
+            leaves.insert(Leaf { path, json: value.to_string() });
         }
         Value::Array(elements) => {
             for element in elements {
-                parts.insert(Leaf { path: format!("{path} {}", element_name(element)), json: element.to_string() });
+                leaves.insert(Leaf { path: format!("{path} {}", element_name(element)), json: element.to_string() });
             }
         }
         leaf => {
-            parts.insert(Leaf { path, json: leaf.to_string() });
+            leaves.insert(Leaf { path, json: leaf.to_string() });
         }
     }
 }

@@ -12,7 +12,7 @@ use wardroom_spec::setting_text::{choice_names, set_value};
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Edit {
     /// Sets a value, or appends to a list.
-    Put,
+    SetOrAppend,
     /// Adds to a list of an existing service, or replaces an element with the same name.
     Add,
     Remove,
@@ -24,7 +24,7 @@ impl Edit {
         // Some options, such as `host-add`, already have the suffix.
         let name = option.trim_end_matches("-add");
         match self {
-            Self::Put => option.to_owned(),
+            Self::SetOrAppend => option.to_owned(),
             Self::Add => format!("{name}-add"),
             Self::Remove => format!("{name}-rm"),
         }
@@ -62,7 +62,7 @@ const IGNORED: &[IgnoredOption] = &[
     },
 ];
 /// The ignored options that take lists, and so have an `-add` and an `-rm` form in `service update`.
-const LISTS_WITHOUT_EFFECT: [&str; 2] = ["generic-resource", "placement-pref"];
+const IGNORED_LIST_OPTIONS: [&str; 2] = ["generic-resource", "placement-pref"];
 
 /// The help for an option that removes a value, such as `--env-rm`. It needs its own placeholder, because it often
 /// takes just a key or a target where the `-add` option takes a whole value.
@@ -99,10 +99,10 @@ pub struct GivenSetting {
     pub values: Vec<String>,
 }
 
-/// All options for service settings that the user gave on the command line. `UPDATE` is true for `service update`,
+/// All options for service settings that the user gave on the command line. `IS_UPDATE` is true for `service update`,
 /// where a list setting has one option that adds values and another that removes them.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub struct GivenSettings<const UPDATE: bool> {
+pub struct GivenSettings<const IS_UPDATE: bool> {
     /// The options, with all removals sorted before all additions. That order lets one command remove a config and add
     /// a secret under the same file name.
     pub given: Vec<GivenSetting>,
@@ -122,9 +122,9 @@ fn edits(setting: &Setting, is_update: bool) -> &'static [Edit] {
         // `--secret-rm` is defined in `SpecChanges`, because the command has to look up its secrets first.
         Form::Part(Part::Secrets) if is_update => &[Edit::Add],
         // These lists need no `-rm` option: `--cap-drop` undoes `--cap-add`, and log options are replaced as a whole.
-        Form::ListWithOpposite(..) | Form::LogOptions(_) => &[Edit::Put],
+        Form::ListWithOpposite(..) | Form::LogOptions(_) => &[Edit::SetOrAppend],
         form if is_update && form.is_list() => &[Edit::Remove, Edit::Add],
-        _ => &[Edit::Put],
+        _ => &[Edit::SetOrAppend],
     }
 }
 
@@ -192,7 +192,7 @@ fn ignored_options(is_update: bool) -> Vec<(String, &'static IgnoredOption)> {
     let mut options = Vec::new();
     for option in IGNORED {
         let name = option.name;
-        if is_update && LISTS_WITHOUT_EFFECT.contains(&name) {
+        if is_update && IGNORED_LIST_OPTIONS.contains(&name) {
             options.push((format!("{name}-add"), option));
             options.push((format!("{name}-rm"), option));
         } else {
@@ -202,14 +202,14 @@ fn ignored_options(is_update: bool) -> Vec<(String, &'static IgnoredOption)> {
     options
 }
 
-impl<const UPDATE: bool> Args for GivenSettings<UPDATE> {
+impl<const IS_UPDATE: bool> Args for GivenSettings<IS_UPDATE> {
     fn augment_args(mut command: Command) -> Command {
         for setting in SETTINGS {
-            for edit in edits(setting, UPDATE) {
+            for edit in edits(setting, IS_UPDATE) {
                 command = command.arg(argument(setting, *edit));
             }
         }
-        for (name, option) in ignored_options(UPDATE) {
+        for (name, option) in ignored_options(IS_UPDATE) {
             let help = format!("Ignored by wardroom: {}", option.reason);
             let argument = Arg::new(name.clone()).long(name).value_name(option.value_name).help(help);
             command = command.arg(argument.action(ArgAction::Append).hide(true));
@@ -222,7 +222,7 @@ impl<const UPDATE: bool> Args for GivenSettings<UPDATE> {
     }
 }
 
-impl<const UPDATE: bool> FromArgMatches for GivenSettings<UPDATE> {
+impl<const IS_UPDATE: bool> FromArgMatches for GivenSettings<IS_UPDATE> {
     fn from_arg_matches(matches: &ArgMatches) -> Result<Self, clap::Error> {
         let mut settings = Self::default();
         settings.update_from_arg_matches(matches)?;
@@ -232,7 +232,7 @@ impl<const UPDATE: bool> FromArgMatches for GivenSettings<UPDATE> {
     fn update_from_arg_matches(&mut self, matches: &ArgMatches) -> Result<(), clap::Error> {
         self.given.clear();
         for setting in SETTINGS {
-            for &edit in edits(setting, UPDATE) {
+            for &edit in edits(setting, IS_UPDATE) {
                 if let Some(values) = matches.get_many::<String>(&edit.name(setting.option)) {
                     self.given.push(GivenSetting { key: setting.key, edit, values: values.cloned().collect() });
                 }
@@ -242,7 +242,7 @@ impl<const UPDATE: bool> FromArgMatches for GivenSettings<UPDATE> {
         self.given.sort_by_key(|option| option.edit != Edit::Remove);
 
         self.notes.clear();
-        for (name, option) in ignored_options(UPDATE) {
+        for (name, option) in ignored_options(IS_UPDATE) {
             if matches.get_many::<String>(&name).is_some_and(|mut values| values.next().is_some()) {
                 self.notes.push(format!("--{name} is ignored: {}", option.reason));
             }

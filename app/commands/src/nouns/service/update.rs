@@ -136,7 +136,7 @@ async fn new_image(
     let image = options.image.clone().filter(|image| !image.is_empty())?;
     let mut run = v1::RunSpec { executor: v1::Executor::Container.into(), image, ..v1::RunSpec::default() };
     if !options.no_resolve_image {
-        image::resolve(&mut run, image::NO_FALLBACK, credentials, session).await;
+        image::resolve(&mut run, image::NO_CURRENT_IMAGE, credentials, session).await;
     }
     Some(run.image)
 }

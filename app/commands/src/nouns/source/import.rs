@@ -12,7 +12,7 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::duration;
 use wardroom_spec::duration::millis;
 
-use super::{call_test, test_request};
+use super::{test_on_manager, test_request};
 use crate::batch;
 use crate::nouns::secret::requests::follow_settings;
 use crate::output::Ask;
@@ -39,7 +39,7 @@ const VALUES_MAX: usize = 1_000;
 
 /// The result of reading all entries under the prefix.
 #[derive(Default)]
-struct Scan {
+struct FoundValues {
     /// Maps the name of each secret to the `SOURCE:PATH[#FIELD]` of its value.
     secrets: BTreeMap<String, String>,
     /// The entries that could not be read, each with the reason.
@@ -49,7 +49,7 @@ struct Scan {
     errors: Vec<Report>,
 }
 
-impl Scan {
+impl FoundValues {
     /// Records that the value at `from` should become the secret `name`.
     ///
     /// Two values can end up with the same name. If an existing secret is already synced from one of them (it is in
@@ -85,10 +85,10 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
     session.check_confirmable()?;
     let locations = list_locations(&import.from, session).await?;
     let existing = session.secrets().await?;
-    let scan = scan_entries(&locations, prefix, import, &existing, session).await?;
+    let found = scan_entries(&locations, prefix, import, &existing, session).await?;
 
-    let is_approved = session.approve_plan(Ask::Always, plan(import, &scan, &existing)).await?;
-    let Scan { secrets: mut new_secrets, mut errors, .. } = scan;
+    let is_approved = session.approve_plan(Ask::Always, plan(import, &found, &existing)).await?;
+    let FoundValues { secrets: mut new_secrets, mut errors, .. } = found;
     new_secrets.retain(|name, _| !is_name_taken(name, &existing));
     if !is_approved {
         // The user only wanted the plan. Still report any name that the managers would refuse.
@@ -112,9 +112,9 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
 /// Returns the `SOURCE:PATH` of each entry under `from`. If there are none, returns `from` itself, if it has a value.
 async fn list_locations(from: &str, session: &Session) -> Result<Vec<String>, Report> {
     let request = v1::TestSourceRequest { list: true, ..test_request(from) };
-    let mut locations = call_test(request, session).await?.locations;
+    let mut locations = test_on_manager(request, session).await?.locations;
     if locations.is_empty() {
-        locations.push(single_location(from, session).await?);
+        locations.push(location_of_single_value(from, session).await?);
     }
     if locations.len() > VALUES_MAX {
         return Err(Report::failure(format!("there are more than {VALUES_MAX} values under {}", sanitize(from)))
@@ -131,19 +131,19 @@ async fn scan_entries(
     import: &SourceImport,
     existing: &[v1::Secret],
     session: &Session,
-) -> Result<Scan, Report> {
+) -> Result<FoundValues, Report> {
     let synced_paths: BTreeSet<String> =
         existing.iter().filter_map(follow_settings).map(|follow| follow.from.clone()).collect();
-    let mut scan = Scan::default();
+    let mut found = FoundValues::default();
     for location in locations {
-        let entry = match call_test(test_request(location), session).await {
+        let entry = match test_on_manager(test_request(location), session).await {
             Ok(entry) => entry,
-            Err(report) if concerns_value(&report) => {
+            Err(report) if may_concern_one_value(&report) => {
                 // The error may concern just this entry, or the whole source. Test the source by itself: if that fails,
                 // we stop, and otherwise we only skip this entry.
                 let source = location.split(':').next().unwrap_or_default();
-                call_test(test_request(source), session).await?;
-                scan.add_unreadable(location, report);
+                test_on_manager(test_request(source), session).await?;
+                found.add_unreadable(location, report);
                 continue;
             }
             Err(report) => return Err(report),
@@ -153,13 +153,17 @@ async fn scan_entries(
         let path = path_for_name(location, imported_path, has_fields);
         if !has_fields {
             let no_field = "";
-            scan.add_secret(secret_name(&import.prefix, path, no_field), location, &synced_paths)?;
+            found.add_secret(secret_name(&import.prefix, path, no_field), location, &synced_paths)?;
         }
         for field in &entry.fields {
-            scan.add_secret(secret_name(&import.prefix, path, field), &format!("{location}#{field}"), &synced_paths)?;
+            found.add_secret(
+                secret_name(&import.prefix, path, field),
+                &format!("{location}#{field}"),
+                &synced_paths,
+            )?;
         }
     }
-    Ok(scan)
+    Ok(found)
 }
 
 /// Returns the part of an entry's `location` (a `SOURCE:PATH`) that its secrets are named after. That is usually the
@@ -187,10 +191,10 @@ fn is_name_taken(name: &str, existing: &[v1::Secret]) -> bool {
     existing.iter().any(|secret| secret.name.eq_ignore_ascii_case(name))
 }
 
-fn plan(import: &SourceImport, scan: &Scan, existing: &[v1::Secret]) -> Plan {
+fn plan(import: &SourceImport, found: &FoundValues, existing: &[v1::Secret]) -> Plan {
     let mut table = Table::new(&["SECRET", "FROM", "STATE"]);
     let mut plan = Plan::new(format!("Import from {}", import.from), "import it", &import.from);
-    for (name, from) in &scan.secrets {
+    for (name, from) in &found.secrets {
         if is_name_taken(name, existing) {
             table.row([name.as_str(), from, "exists already"]);
             plan.step(PlanAction::Keep, name, "exists already");
@@ -199,7 +203,7 @@ fn plan(import: &SourceImport, scan: &Scan, existing: &[v1::Secret]) -> Plan {
             plan.step(PlanAction::Create, name, format!("synced from {from}"));
         }
     }
-    for (location, reason) in &scan.unreadable {
+    for (location, reason) in &found.unreadable {
         table.row(["-", location, reason]);
     }
     plan.listing = Some(table.into());
@@ -208,21 +212,21 @@ fn plan(import: &SourceImport, scan: &Scan, existing: &[v1::Secret]) -> Plan {
 
 /// Whether the error may concern just one value: the source answered, but couldn't or wouldn't return the value. This
 /// is false if the source couldn't be reached at all.
-fn concerns_value(report: &Report) -> bool {
+fn may_concern_one_value(report: &Report) -> bool {
     matches!(report.exit, Exit::Conflict | Exit::NotFound | Exit::Permission)
 }
 
 /// Checks whether the path `from` is itself a value, and returns it without trailing slashes if so. We need this
 /// because listing a path only returns the entries below it.
-async fn single_location(from: &str, session: &Session) -> Result<String, Report> {
+async fn location_of_single_value(from: &str, session: &Session) -> Result<String, Report> {
     let from = from.trim_end_matches('/');
     let has_path = !from.ends_with(':');
     if !has_path {
         return Err(no_values_error(from, ""));
     }
-    match call_test(test_request(from), session).await {
+    match test_on_manager(test_request(from), session).await {
         Ok(_) => Ok(from.to_owned()),
-        Err(report) if concerns_value(&report) => Err(no_values_error(from, &format!(": {}", report.message))),
+        Err(report) if may_concern_one_value(&report) => Err(no_values_error(from, &format!(": {}", report.message))),
         Err(report) => Err(report),
     }
 }

@@ -188,7 +188,7 @@ const CERTIFICATE_LABEL: &str = "certificate";
 
 pub async fn test(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::for_each(references, session, async |session, from| {
-        let answer = call_test(test_request(from), session).await?;
+        let answer = test_on_manager(test_request(from), session).await?;
         session.output.line_or_json(&test_result_text(from, &answer), &json!({ "from": from, "size": answer.size }))
     })
     .await
@@ -231,12 +231,12 @@ async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Re
         None => plan.step(PlanAction::Destroy, name, "the private key or credentials stored on the managers"),
     }
     let secrets = session.secrets().await?.into_iter();
-    let followers: Vec<String> = secrets
+    let synced_secrets: Vec<String> = secrets
         .filter(|secret| sources::followed_source_name(secret) == Some(name))
         .map(|secret| secret.name)
         .collect();
-    if !followers.is_empty() {
-        let refusal = PlanRefusal::SourceInUse { secrets: &copies::abbreviated_list(&followers) };
+    if !synced_secrets.is_empty() {
+        let refusal = PlanRefusal::SourceInUse { secrets: &copies::abbreviated_list(&synced_secrets) };
         plan.refuse(format!("{refusal}; turn their rotation off first"));
     }
     Ok(plan)
@@ -296,7 +296,7 @@ async fn test_definition(name: &str, definition: &Definition, session: &Session)
         session.output.note("the credentials and all values are sent unencrypted; use https:// if possible");
     }
     let message = v1::TestSourceRequest { definition: Some(encode(definition)), ..test_request(name) };
-    let answer = call_test(message, session)
+    let answer = test_on_manager(message, session)
         .await
         .map_err(|report| report.hint("the source was not added; fix the problem, then add the source again"))?;
     if definition.kind.creates_values() {
@@ -389,7 +389,7 @@ async fn find_source(name: &str, session: &Session) -> Result<v1::Secret, Report
 struct Row<'a> {
     source: &'a v1::Secret,
     /// The names of the secrets that are synced from the source.
-    followers: &'a [String],
+    synced_secrets: &'a [String],
     /// Whether the source is barred from changing credentials for now. That is the case for database sources after a
     /// restore, until an operator confirms that the old cluster has stopped.
     is_suspended: bool,
@@ -401,10 +401,10 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         session.output.note(&wardroom_api::not_on_docker_swarm("sources"));
     }
 
-    let mut followers: BTreeMap<String, Vec<String>> = BTreeMap::new();
+    let mut synced_secrets: BTreeMap<String, Vec<String>> = BTreeMap::new();
     for secret in session.secrets().await? {
         if let Some(source) = sources::followed_source_name(&secret).map(str::to_owned) {
-            followers.entry(source).or_default().push(secret.name);
+            synced_secrets.entry(source).or_default().push(secret.name);
         }
     }
     let mut sources = all_sources(session).await?;
@@ -415,7 +415,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         .iter()
         .map(|source| Row {
             source,
-            followers: followers.get(sources::name(source)).map(Vec::as_slice).unwrap_or_default(),
+            synced_secrets: synced_secrets.get(sources::name(source)).map(Vec::as_slice).unwrap_or_default(),
             is_suspended: old_cluster_may_run && matches!(label(source, KIND_LABEL), "postgres" | "mariadb"),
         })
         .collect();
@@ -439,7 +439,7 @@ fn list_json(row: &Row<'_>) -> Value {
         "kind": label(row.source, KIND_LABEL),
         "at": label(row.source, ADDRESS_LABEL),
         "certificate": label(row.source, CERTIFICATE_LABEL),
-        "followed_by": row.followers,
+        "followed_by": row.synced_secrets,
         "waits": row.is_suspended,
     })
 }
@@ -449,7 +449,7 @@ fn list_table(rows: &[Row<'_>]) -> Table {
         .column("NAME", |row| sources::name(row.source))
         .column("KIND", |row| label(row.source, KIND_LABEL))
         .column("ADDRESS", |row| label(row.source, ADDRESS_LABEL))
-        .column("SECRETS", |row| row.followers.join(", "))
+        .column("SECRETS", |row| row.synced_secrets.join(", "))
         .build()
 }
 
@@ -479,6 +479,6 @@ fn test_request(from: &str) -> v1::TestSourceRequest {
     v1::TestSourceRequest { from: from.to_owned(), ..Default::default() }
 }
 
-async fn call_test(message: v1::TestSourceRequest, session: &Session) -> Result<v1::TestSourceResponse, Report> {
+async fn test_on_manager(message: v1::TestSourceRequest, session: &Session) -> Result<v1::TestSourceResponse, Report> {
     Ok(session.call(message).await?)
 }

@@ -19,7 +19,7 @@ pub struct Checked {
     /// key is the index in `Stack::secrets`.
     pub comparisons: BTreeMap<usize, Comparison>,
     /// False if the manager is too old to check new secrets and services.
-    pub is_complete: bool,
+    pub is_checked_by_managers: bool,
 }
 
 /// Checks a deployment before anything is changed. This compares each existing secret with the value in the stack's
@@ -60,9 +60,9 @@ pub async fn check(
             _ => {}
         }
     }
-    let is_complete = check_with_managers(&secrets, &services, session).await?;
+    let is_checked_by_managers = check_with_managers(&secrets, &services, session).await?;
     compare::note_recreated_secrets(&new_names, session).await?;
-    Ok(Checked { comparisons, is_complete })
+    Ok(Checked { comparisons, is_checked_by_managers })
 }
 
 /// Returns the API calls for the steps that [`check`] doesn't cover, which are label changes and removals. The managers

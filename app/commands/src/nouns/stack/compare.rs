@@ -21,7 +21,7 @@ pub enum Comparison {
     Current,
     /// The secret was rotated or revoked since the last deployment, and the file is not known to have changed. The
     /// string explains this to the user.
-    Replaced(String),
+    FileOutdated(String),
     /// The file has a new value. The response contains the manager's plan for the rotation.
     Changed(Box<v1::RotateSecretResponse>),
 }
@@ -85,7 +85,7 @@ pub async fn compare(
         format!("{reason_to_keep}; version {} remains current", secret.current)
     };
     session.output.note(&format!("{subject}: {text}; to use the file's value, run {rotate}"));
-    Ok(Comparison::Replaced(text))
+    Ok(Comparison::FileOutdated(text))
 }
 
 /// Tells the user that the deployment makes the value of an earlier version current again.

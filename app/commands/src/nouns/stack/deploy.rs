@@ -23,7 +23,8 @@ use crate::output::Plan;
 use crate::session::Session;
 use crate::{batch, follow};
 
-const STILL_IN_USE: &str = "a service uses it until its update finishes; the next deployment with --prune removes it";
+const STILL_IN_USE_REASON: &str =
+    "a service uses it until its update finishes; the next deployment with --prune removes it";
 
 /// Deploys a stack on a wardroom cluster: loads the files, works out and checks the steps, has the plan approved, runs
 /// the steps, and waits for the result.
@@ -60,7 +61,7 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
             read_credentials(&run.image, deploy.with_registry_auth)?;
         }
     }
-    let Checked { comparisons, is_complete } = check(&stack, &steps, &values, &secrets, session).await?;
+    let Checked { comparisons, is_checked_by_managers } = check(&stack, &steps, &values, &secrets, session).await?;
 
     let mut deployment = Deployment {
         name: &deploy.name,
@@ -74,7 +75,7 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
         with_registry_auth: deploy.with_registry_auth,
     };
     let calls = unchecked_calls(&stack, &steps);
-    let calls = if is_complete { calls } else { calls.partial() };
+    let calls = if is_checked_by_managers { calls } else { calls.partial() };
     if !session.approve(Ask::Never, calls, deployment.plan(&steps, &services, session)).await? {
         return Ok(());
     }
@@ -126,7 +127,9 @@ impl Deployment<'_> {
             Step::KeepService(index, _) => self.service_row(StepAction::Keep, *index, "no change"),
             Step::RemoveService(name) => StepRow::new(StepAction::Remove, format!("service {name}"), ""),
             Step::RemoveSecret(name) => StepRow::new(StepAction::Remove, format!("secret {name}"), ""),
-            Step::KeepSecret(name) => StepRow::new(StepAction::Keep, format!("secret {name}"), STILL_IN_USE),
+            Step::DeferSecretRemoval(name) => {
+                StepRow::new(StepAction::Keep, format!("secret {name}"), STILL_IN_USE_REASON)
+            }
         }
     }
 
@@ -151,7 +154,7 @@ impl Deployment<'_> {
                 Step::CompareSecret(index) => {
                     (row.action, row.detail) = match self.comparisons.get(index) {
                         None | Some(Comparison::Current) => (StepAction::Keep, "the value has not changed".to_owned()),
-                        Some(Comparison::Replaced(text)) => (StepAction::Keep, text.clone()),
+                        Some(Comparison::FileOutdated(text)) => (StepAction::Keep, text.clone()),
                         Some(Comparison::Changed(answer)) => (StepAction::Rotate, summary(answer.plan.as_ref())),
                     };
                 }
@@ -209,7 +212,7 @@ impl Deployment<'_> {
             self.completed.iter().map(|step| format!("{} {}", step.action.label(), step.name)).collect();
         let not_done: Vec<String> = remaining_steps
             .iter()
-            .filter(|step| !matches!(step, Step::KeepService(..) | Step::KeepSecret(_)))
+            .filter(|step| !matches!(step, Step::KeepService(..) | Step::DeferSecretRemoval(_)))
             .map(|step| self.describe(step))
             .map(|row| format!("{} {}", row.action.label(), row.subject))
             .collect();
@@ -250,9 +253,9 @@ impl Deployment<'_> {
             Step::CompareSecret(index) => self.rotate_secret_if_changed(*index, session).await,
             Step::LabelSecret(index, change) => self.label_secret(*index, change, session).await,
             Step::CreateService(index) => self.create_service(*index, session).await,
-            Step::UpdateService { index, id, expected_version, before } => {
+            Step::UpdateService { index, id, expected_version, previous_update } => {
                 let completed = self.update_service(*index, id, *expected_version, session).await?;
-                self.completed.push(CompletedStep { previous_update: before.clone(), ..completed });
+                self.completed.push(CompletedStep { previous_update: previous_update.clone(), ..completed });
                 Ok(())
             }
             Step::KeepService(index, id) => {
@@ -260,8 +263,8 @@ impl Deployment<'_> {
                 let name = &self.stack.services[*index].value.name;
                 session.output.line_before_end(&format!("Service {name} is up to date"))
             }
-            Step::KeepSecret(name) => {
-                session.output.note(&format!("secret {name} is kept: {STILL_IN_USE}"));
+            Step::DeferSecretRemoval(name) => {
+                session.output.note(&format!("secret {name} is kept: {STILL_IN_USE_REASON}"));
                 Ok(())
             }
             Step::RemoveService(name) => {
@@ -318,7 +321,7 @@ impl Deployment<'_> {
             Some(Comparison::Current) if last_deployed_version(existing) != existing.current => {
                 return record_deployed_version(name, existing.current, session).await;
             }
-            Some(Comparison::Current | Comparison::Replaced(_)) | None => return Ok(()),
+            Some(Comparison::Current | Comparison::FileOutdated(_)) | None => return Ok(()),
         }
 
         let message = v1::RotateSecretRequest {
@@ -444,7 +447,7 @@ mod tests {
             deferred_errors: Vec::new(),
             with_registry_auth: false,
         };
-        let remaining = [Step::RemoveService("shop_old".into()), Step::KeepSecret("shop_key".into())];
+        let remaining = [Step::RemoveService("shop_old".into()), Step::DeferSecretRemoval("shop_key".into())];
         assert_eq!(
             deployment.add_progress_to_error(Report::failure("no leader"), &remaining).message,
             "no leader\ndone: secret created shop_db, service created shop_web\nnot done: remove service shop_old"

@@ -29,9 +29,9 @@ use crate::output::Plan;
 use crate::session::Session;
 
 /// The first version of Docker's client that can wait for a stack.
-const FIRST_WITH_DETACH: u32 = 26;
+const FIRST_CLIENT_WITH_DETACH: u32 = 26;
 /// The first version of Docker's client that has `docker stack config`.
-const FIRST_WITH_CONFIG: u32 = 23;
+const FIRST_CLIENT_WITH_STACK_CONFIG: u32 = 23;
 
 /// Deploys the stack on the Docker Swarm at `host`: chooses a version for each secret, has the plan approved, and runs
 /// `docker stack deploy`.
@@ -61,7 +61,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
 
     if session.needs_plan(Ask::Never)? {
         // A real deployment checks the files anyway, but a plan has to ask Docker's client to do so.
-        if session.only_plans() && client_version >= FIRST_WITH_CONFIG {
+        if session.only_plans() && client_version >= FIRST_CLIENT_WITH_STACK_CONFIG {
             check_files(deploy, &session.output)?;
         }
         let plan = complete_plan(deploy, &stack, &session.services().await?, &mut steps);
@@ -97,7 +97,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     if session.output.is_json() {
         return session.output.json(&super::listing(&deploy.name, &steps).document);
     }
-    if client_version < FIRST_WITH_DETACH && !deploy.detach {
+    if client_version < FIRST_CLIENT_WITH_DETACH && !deploy.detach {
         let text = format!(
             "this version of docker cannot wait for a stack; `wardroom stack ps {}` shows its tasks",
             deploy.name
@@ -188,7 +188,7 @@ fn deploy_command(deploy: &StackDeploy, host: &EngineHost, client_version: u32) 
     if let Some(when) = &deploy.resolve_image {
         docker.args(["--resolve-image", when]);
     }
-    if client_version >= FIRST_WITH_DETACH {
+    if client_version >= FIRST_CLIENT_WITH_DETACH {
         docker.arg(format!("--detach={}", deploy.detach));
     }
     docker

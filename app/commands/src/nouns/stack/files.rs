@@ -39,7 +39,7 @@ impl LoadedFiles {
         let context = DeployContext {
             stack: name,
             directory: &self.directory.to_string_lossy(),
-            lookup_variable: &variable,
+            lookup_variable: &environment_variable,
             read_env_file: &|path| read_env_file(&self.directory, path),
         };
         Ok(convert_to_stack(&read_compose(tree, problems), &context, problems))
@@ -60,7 +60,7 @@ pub fn load(paths: &[PathBuf], skip_interpolation: bool, input: &Input) -> Resul
         let Some(tree) = parse_file(&name, &bytes, &mut problems) else {
             continue;
         };
-        trees.push(if skip_interpolation { tree } else { interpolate(tree, &variable, &mut problems) });
+        trees.push(if skip_interpolation { tree } else { interpolate(tree, &environment_variable, &mut problems) });
     }
 
     let all_parsed = trees.len() == paths.len();
@@ -108,7 +108,7 @@ fn is_file_descriptor(path: &Path) -> bool {
 /// `directory`.
 fn resolve_path(directory: &Path, path: &str) -> PathBuf {
     if let Some(path_in_home) = path.strip_prefix("~/")
-        && let Some(home) = variable("HOME")
+        && let Some(home) = environment_variable("HOME")
     {
         return Path::new(&home).join(path_in_home);
     }
@@ -126,7 +126,7 @@ fn read_env_file(directory: &Path, path: &str) -> Result<Vec<u8>, EnvFileError> 
 }
 
 /// Reads an environment variable of the caller. A value that is not valid UTF-8 counts as not set.
-fn variable(name: &str) -> Option<String> {
+fn environment_variable(name: &str) -> Option<String> {
     std::env::var(name).ok()
 }
 
@@ -229,7 +229,7 @@ mod tests {
             assert_eq!(base_directory(Some(&first.into())).unwrap(), expected, "{first}");
         }
         assert_eq!(resolve_path(Path::new("/srv"), "~pw"), Path::new("/srv/~pw"));
-        if let Some(home) = variable("HOME") {
+        if let Some(home) = environment_variable("HOME") {
             assert_eq!(resolve_path(Path::new("/srv"), "~/pw"), Path::new(&home).join("pw"));
         }
     }

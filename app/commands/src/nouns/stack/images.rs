@@ -33,7 +33,7 @@ pub async fn resolve_images(
     Ok(())
 }
 
-/// Returns the image of the service with this name, or [`image::NO_FALLBACK`] if there is no such service.
+/// Returns the image of the service with this name, or [`image::NO_CURRENT_IMAGE`] if there is no such service.
 fn current_image<'a>(services: &'a [v1::Service], name: &str) -> &'a str {
     for spec in services.iter().filter_map(|service| service.spec.as_ref()) {
         if spec.name == name
@@ -42,7 +42,7 @@ fn current_image<'a>(services: &'a [v1::Service], name: &str) -> &'a str {
             return &run.image;
         }
     }
-    image::NO_FALLBACK
+    image::NO_CURRENT_IMAGE
 }
 
 /// Reads the caller's credentials for the registry of the image, if `--with-registry-auth` is set.

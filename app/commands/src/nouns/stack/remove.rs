@@ -33,6 +33,7 @@ pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report>
 /// Removes as much of the stack as possible, and adds a JSON entry to `removed` for each removed object.
 async fn remove_stack(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Result<(), Report> {
     let (services, secrets) = services_and_secrets(stack, session).await?;
+    // The user may have no other copy of a generated value, so ask before destroying one.
     let ask = Ask::on_terminal_if(secrets.iter().any(secret::remove::is_generated));
     if session.needs_plan(ask)? {
         let plan = removal_plan(stack, &services, &secrets, session).await?;

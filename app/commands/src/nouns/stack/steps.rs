@@ -25,7 +25,7 @@ pub enum Step {
         /// The version of the service that we read. The managers refuse the update if the service has changed since.
         expected_version: u64,
         /// The service's update status from before this deployment.
-        before: Option<v1::UpdateStatus>,
+        previous_update: Option<v1::UpdateStatus>,
     },
     /// The service with this id needs no change.
     KeepService(usize, String),
@@ -33,7 +33,7 @@ pub enum Step {
     RemoveSecret(String),
     /// `--prune` would remove this secret, because the files no longer define it. It is kept for now, since a service
     /// still uses it until that service's update has finished.
-    KeepSecret(String),
+    DeferSecretRemoval(String),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -177,7 +177,7 @@ fn service_step(
         index,
         id: service.id.clone(),
         expected_version: service.version_index,
-        before: service.update_status.clone(),
+        previous_update: service.update_status.clone(),
     })
 }
 
@@ -252,7 +252,7 @@ fn prune_steps(stack: &Stack, stack_name: &str, existing: &ExistingObjects<'_>) 
         }
         if used_now.contains(name) {
             // A service needs the secret until its update has finished, so a later `--prune` has to remove it.
-            steps.push(Step::KeepSecret(name.to_owned()));
+            steps.push(Step::DeferSecretRemoval(name.to_owned()));
         } else {
             steps.push(Step::RemoveSecret(name.to_owned()));
         }
@@ -271,7 +271,8 @@ const FIRST_FORMAT_WITH_NETWORKS: u32 = 5;
 /// Returns the external networks that the cluster has no record of, and that none of its existing `services` uses. The
 /// engines of the workers may still have them.
 pub fn unknown_networks<'a>(stack: &'a Stack, services: &[v1::Service], cluster: &v1::Cluster) -> BTreeSet<&'a str> {
-    if cluster.format < FIRST_FORMAT_WITH_NETWORKS {
+    let cluster_records_networks = cluster.format >= FIRST_FORMAT_WITH_NETWORKS;
+    if !cluster_records_networks {
         return BTreeSet::new();
     }
     let mut networks = external_networks(stack);

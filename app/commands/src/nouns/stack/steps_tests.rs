@@ -88,7 +88,7 @@ fn changed_services_are_updated_from_their_current_version() {
     let changed = TEXT.replace("image: x", "image: y").replace("file: db", "file: db, labels: {a: b}");
     let (steps, _) = steps_and_problems(&changed, &services, &secrets, false);
     let label = LabelChange { add: BTreeMap::from([("a".into(), "b".into())]), remove: Vec::new() };
-    let update = Step::UpdateService { index: 0, id: "s1".into(), expected_version: 40, before: None };
+    let update = Step::UpdateService { index: 0, id: "s1".into(), expected_version: 40, previous_update: None };
     assert_eq!(steps, [Step::CompareSecret(1), Step::LabelSecret(1, label), update]);
 }
 
@@ -158,5 +158,5 @@ fn an_external_secret_that_no_service_uses_need_not_exist() {
 fn a_secret_is_not_pruned_while_an_update_takes_it_away() {
     let (services, secrets) = deployed(&stack(TEXT));
     let (steps, _) = steps_and_problems("services: {web: {image: x}}", &services, &secrets, true);
-    assert_eq!(steps.last(), Some(&Step::KeepSecret("shop_db".into())));
+    assert_eq!(steps.last(), Some(&Step::DeferSecretRemoval("shop_db".into())));
 }

@@ -115,6 +115,7 @@ fn choose_external(
         ));
         version = current;
     }
+    // Docker's client needs an override only if the file has another name. No labels means that the version exists.
     let is_named_in_file = version.name == name;
     Ok(Choice {
         action: StepAction::Keep,
@@ -168,7 +169,7 @@ async fn choose_by_value(
             detail: "the value has not changed".to_owned(),
             version: labelled_version(secret_name, current_name, secret.current),
         },
-        Comparison::Replaced(detail) => Choice {
+        Comparison::FileOutdated(detail) => Choice {
             action: StepAction::Keep,
             detail,
             // Without labels, Docker's client uses the existing version and ignores the outdated value in the file.

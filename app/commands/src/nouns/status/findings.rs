@@ -13,22 +13,23 @@ use crate::{object, time};
 
 /// Returns the findings that need the user's attention. That leaves out hidden findings, such as muted ones, and those
 /// that are mere advice.
-pub fn attention<'a>(
+pub fn needing_attention<'a>(
     view: &'a ClusterView,
     findings: &'a [ClusterFinding],
 ) -> impl Iterator<Item = &'a ClusterFinding> {
     findings.iter().filter(|finding| is_visible(view, finding) && finding.severity != Severity::Advice)
 }
 
-fn with_command(finding: &ClusterFinding, advice: &Advice) -> String {
+fn text_with_fix_command(finding: &ClusterFinding, advice: &Advice) -> String {
     format!("{} ({})", finding.text(), advice.add_options(&finding.command))
 }
 
 /// Returns the label and the text of each line that `wardroom status` prints below its summary.
 pub fn lines(view: &ClusterView, findings: &[ClusterFinding], advice: &Advice) -> Vec<(&'static str, String)> {
     let mut lines = Vec::new();
-    for finding in attention(view, findings) {
-        let text = format!("{} [{} {}]", with_command(finding, advice), finding.severity.label(), finding.name);
+    for finding in needing_attention(view, findings) {
+        let text =
+            format!("{} [{} {}]", text_with_fix_command(finding, advice), finding.severity.label(), finding.name);
         lines.push(("Attention:", text));
     }
     if lines.is_empty() {
@@ -36,7 +37,7 @@ pub fn lines(view: &ClusterView, findings: &[ClusterFinding], advice: &Advice) -
     }
 
     for finding in findings.iter().filter(|finding| is_visible(view, finding) && finding.severity == Severity::Advice) {
-        lines.push(("Advice:", with_command(finding, advice)));
+        lines.push(("Advice:", text_with_fix_command(finding, advice)));
     }
 
     let muted = findings.iter().filter(|finding| finding.mute.is_some()).count();
@@ -56,7 +57,7 @@ pub fn table(view: &ClusterView, findings: &[ClusterFinding], now_ms: i64, advic
             CheckResult::Failed(finding) => {
                 let (state, text) = match &finding.mute {
                     Some(mute) => ("muted", format!("{}; muted {}", finding.what, alerts::describe_mute(view, mute))),
-                    None => (finding.severity.label(), with_command(&finding, advice)),
+                    None => (finding.severity.label(), text_with_fix_command(&finding, advice)),
                 };
                 table.row([state, &finding.name, &time::ago(finding.since_ms, now_ms), &text]);
             }
@@ -73,8 +74,8 @@ pub fn add_json(
     include_passed: bool,
     advice: &Advice,
 ) {
-    document["attention"] = attention(view, findings).map(ClusterFinding::text).collect();
-    document["needs"] = attention(view, findings).map(|finding| finding_json(finding, advice)).collect();
+    document["attention"] = needing_attention(view, findings).map(ClusterFinding::text).collect();
+    document["needs"] = needing_attention(view, findings).map(|finding| finding_json(finding, advice)).collect();
     document["findings"] = findings.iter().map(|finding| finding_json(finding, advice)).collect();
     if include_passed {
         let mut passed = Vec::new();
@@ -106,9 +107,9 @@ pub fn mute_json(mute: &v1::Mute) -> Value {
 }
 
 /// Fails if a finding that is not muted has this severity, or a worse one.
-pub fn check(view: &ClusterView, findings: &[ClusterFinding], threshold: Severity) -> Result<(), Report> {
+pub fn fail_at_severity(view: &ClusterView, findings: &[ClusterFinding], threshold: Severity) -> Result<(), Report> {
     // Worse severities sort first.
-    let failed = attention(view, findings).filter(|finding| finding.severity <= threshold);
+    let failed = needing_attention(view, findings).filter(|finding| finding.severity <= threshold);
     let names: Vec<String> = failed.map(|finding| finding.name.clone()).collect();
     if names.is_empty() {
         return Ok(());

@@ -47,7 +47,7 @@ fn add_attention(page: &mut String, cluster: &ClusterStatus) {
 }
 
 fn count_findings(cluster: &ClusterStatus, severity: Severity) -> usize {
-    findings::attention(&cluster.view, &cluster.findings).filter(|finding| finding.severity == severity).count()
+    findings::needing_attention(&cluster.view, &cluster.findings).filter(|finding| finding.severity == severity).count()
 }
 
 fn add_raft(page: &mut String, status: &StatusResponse) {
@@ -107,14 +107,14 @@ fn add_findings(page: &mut String, status: &ClusterStatus) {
         let labels = format!("{{name=\"{}\",severity=\"{}\"}}", finding.check.name(), finding.severity.label());
         *counts.entry(labels).or_default() += 1;
     }
-    family(page, "findings", "gauge", "Findings that are not muted, by check.", counts);
+    write_metric(page, "findings", "gauge", "Findings that are not muted, by check.", counts);
 
     // Only a cluster with monitoring counts refusals. In any other, the metric has no sample.
     let refusals = match &view.cluster {
         Some(cluster) if view.monitoring.is_some() => Some((NO_LABELS, cluster.refusals)),
         _ => None,
     };
-    family(page, "refusals_total", "counter", "Calls that the managers have refused.", refusals);
+    write_metric(page, "refusals_total", "counter", "Calls that the managers have refused.", refusals);
 }
 
 /// Adds the time of the next expiry that needs a manual renewal, and the age of the newest backup.
@@ -125,11 +125,11 @@ fn add_dates(page: &mut String, view: &ClusterView, now_ms: i64) {
         view.secrets.values().filter(|secret| !due::is_replaced_in_time(secret)).filter_map(expires_at_ms);
     let next_expiry = manual_expiries.chain(value_expiries).min().map(|at_ms| (NO_LABELS, at_ms / 1000));
     let help = "Time of the next expiry that requires a manual renewal.";
-    family(page, "next_end_timestamp_seconds", "gauge", help, next_expiry);
+    write_metric(page, "next_end_timestamp_seconds", "gauge", help, next_expiry);
 
     let last_backup = view.monitoring.as_ref().and_then(|monitoring| monitoring.backups.last());
     let age = last_backup.map(|backup| (NO_LABELS, now_ms.saturating_sub(backup.at_ms).max(0) / 1000));
-    family(page, "backup_age_seconds", "gauge", "Age of the newest recorded backup.", age);
+    write_metric(page, "backup_age_seconds", "gauge", "Age of the newest recorded backup.", age);
 }
 
 /// Whether this upcoming date is an expiry that a person has to handle by renewing something. Dates of secrets are
@@ -182,16 +182,16 @@ fn manager_gauge<T: Display>(
     value: impl Fn(&ManagerSample<'_>) -> T,
 ) {
     let values = samples.iter().map(|sample| (&sample.labels, value(sample)));
-    family(page, &format!("manager_{name}"), "gauge", help, values);
+    write_metric(page, &format!("manager_{name}"), "gauge", help, values);
 }
 
 fn gauge(page: &mut String, name: &str, help: &str, samples: &[(&str, usize)]) {
-    family(page, name, "gauge", help, samples.iter().copied());
+    write_metric(page, name, "gauge", help, samples.iter().copied());
 }
 
 /// Writes one Prometheus metric with its help text, its type (`kind`) and its samples. Each sample is a pair of labels
 /// and a value. The labels are written out with their braces, as in `{state="ready"}`, or are empty.
-fn family(
+fn write_metric(
     page: &mut String,
     name: &str,
     kind: &str,

@@ -98,7 +98,7 @@ pub async fn run(arguments: &Status, session: &mut Session) -> Result<(), Report
 
     check_leader(&status)?;
     if let Some(severity) = arguments.fail_on {
-        findings::check(&view, &findings, severity)?;
+        findings::fail_at_severity(&view, &findings, severity)?;
     }
     Ok(())
 }

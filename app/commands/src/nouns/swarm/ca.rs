@@ -37,7 +37,7 @@ pub struct SwarmCa {
 const WATCHED: &[Kind] = &[Kind::Cluster, Kind::Node, Kind::Operator];
 
 pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
-    check_options(ca, session.only_plans())?;
+    check_options_need_rotate(ca, session.only_plans())?;
     if !ca.rotate {
         return show(session).await;
     }
@@ -69,7 +69,7 @@ pub async fn run(ca: &SwarmCa, session: &mut Session) -> Result<(), Report> {
 }
 
 /// Refuses options that have no effect without `--rotate`, with the same message as Docker.
-fn check_options(ca: &SwarmCa, only_plans: bool) -> Result<(), Report> {
+fn check_options_need_rotate(ca: &SwarmCa, only_plans: bool) -> Result<(), Report> {
     let needs_rotate = ca.cert_expiry.is_some() || only_plans;
     if ca.rotate || !needs_rotate {
         return Ok(());
@@ -108,7 +108,7 @@ fn root_json(cluster: &v1::Cluster) -> Value {
 
 /// The progress of a root rotation.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-struct Progress {
+struct RenewalProgress {
     /// The number of nodes that have a certificate from the new root.
     renewed: usize,
     /// The hostnames of the nodes that are up, but still have a certificate from an older root.
@@ -119,7 +119,7 @@ struct Progress {
     outdated_operators: usize,
 }
 
-impl Progress {
+impl RenewalProgress {
     /// Counts the nodes and operators by whether they already have a certificate from the new root. `new_issuers` holds
     /// the identifiers by which a certificate may name the new root as its issuer.
     fn of(view: &ClusterView, new_issuers: &[String]) -> Self {
@@ -170,10 +170,10 @@ async fn wait_for_rotation(
     ca: &SwarmCa,
     response: &v1::RotateRootResponse,
     session: &mut Session,
-) -> Result<Progress, Report> {
-    let mut issuers = vec![response.fingerprint.clone()];
+) -> Result<RenewalProgress, Report> {
+    let mut new_root_identifiers = vec![response.fingerprint.clone()];
     if let Ok(key_id) = root_key_id(&response.root_certificate) {
-        issuers.push(key_id);
+        new_root_identifiers.push(key_id);
     }
     // A Docker Swarm reveals its new root only when the rotation has ended.
     let is_root_known = !response.root_certificate.is_empty();
@@ -195,19 +195,19 @@ async fn wait_for_rotation(
             continue;
         }
         if !is_root_known {
-            issuers = match &view.cluster {
+            new_root_identifiers = match &view.cluster {
                 Some(cluster) => vec![cluster.root_fingerprint.clone()],
                 None => Vec::new(),
             };
         }
-        let progress = Progress::of(&view, &issuers);
+        let progress = RenewalProgress::of(&view, &new_root_identifiers);
         if !ca.quiet && printed_progress.as_ref() != Some(&progress) {
             session.output.progress(&progress.text());
             printed_progress = Some(progress.clone());
         }
-        // On a Docker Swarm, `issuers` has the new root only once no old root is retiring any more.
-        let has_new_issuers = is_root_known || view.cluster.as_ref().is_some_and(|cluster| cluster.retiring.is_empty());
-        if progress.waiting.is_empty() && has_new_issuers {
+        // On a Docker Swarm, `new_root_identifiers` has the new root only once no old root is retiring any more.
+        let has_new_root = is_root_known || view.cluster.as_ref().is_some_and(|cluster| cluster.retiring.is_empty());
+        if progress.waiting.is_empty() && has_new_root {
             session.output.end_progress();
             return Ok(progress);
         }
@@ -215,7 +215,7 @@ async fn wait_for_rotation(
 }
 
 /// Prints notes about the nodes and operators that still have a certificate from the old root.
-fn note_old_certificates(progress: &Progress, session: &Session) {
+fn note_old_certificates(progress: &RenewalProgress, session: &Session) {
     if !progress.down.is_empty() {
         session.output.note(&format!(
             "{} down and will get new certificates after reconnecting: {}",
@@ -236,7 +236,7 @@ fn note_old_certificates(progress: &Progress, session: &Session) {
 fn print_result(
     ca: &SwarmCa,
     response: &v1::RotateRootResponse,
-    progress: Option<&Progress>,
+    progress: Option<&RenewalProgress>,
     session: &mut Session,
 ) -> Result<(), Report> {
     if let Some(progress) = progress {
@@ -277,12 +277,12 @@ mod tests {
 
     #[test]
     fn only_nodes_that_are_up_are_waited_for() {
-        let issuers = ["new".to_owned()];
+        let new_root_identifiers = ["new".to_owned()];
         let nodes = [("m1", "new", NodeState::Ready), ("w1", "old", NodeState::Ready), ("w2", "old", NodeState::Down)];
-        let progress = Progress::of(&view(&nodes), &issuers);
+        let progress = RenewalProgress::of(&view(&nodes), &new_root_identifiers);
         assert_eq!(progress.text(), "rotated TLS certificates: 1/3 nodes, waiting for w1, down: w2");
         let nodes = [("m1", "new", NodeState::Ready), ("w1", "new", NodeState::Down)];
-        let progress = Progress::of(&view(&nodes), &issuers);
+        let progress = RenewalProgress::of(&view(&nodes), &new_root_identifiers);
         assert!(progress.waiting.is_empty() && progress.down.is_empty());
         assert_eq!(progress.text(), "rotated TLS certificates: 2/2 nodes");
     }
@@ -298,9 +298,12 @@ mod tests {
         let ca = |rotate, cert_expiry| SwarmCa { rotate, cert_expiry, ..SwarmCa::default() };
         let lifetime = Some(std::time::Duration::from_secs(3600));
         assert_eq!(
-            check_options(&ca(false, lifetime), false).unwrap_err().message,
+            check_options_need_rotate(&ca(false, lifetime), false).unwrap_err().message,
             "`--cert-expiry` flag requires the `--rotate` flag to update the CA"
         );
-        assert!(check_options(&ca(true, lifetime), false).is_ok() && check_options(&ca(false, None), false).is_ok());
+        assert!(
+            check_options_need_rotate(&ca(true, lifetime), false).is_ok()
+                && check_options_need_rotate(&ca(false, None), false).is_ok()
+        );
     }
 }

@@ -101,11 +101,11 @@ pub struct Deks<'a> {
 }
 
 /// Where the information about a manager's keys comes from.
-enum Source<'a> {
+enum KeyReport<'a> {
     /// The manager is reachable, and has just reported its keys.
-    Manager(&'a v1::KeyStatus),
+    Live(&'a v1::KeyStatus),
     /// The manager is unreachable, so we use the keys that the cluster last recorded for it.
-    Cluster(&'a v1::ManagerKeys),
+    LastRecorded(&'a v1::ManagerKeys),
     /// The manager is unreachable, and the cluster has no record.
     Unknown,
 }
@@ -116,10 +116,10 @@ impl Deks<'_> {
     pub fn table(&self, now_ms: i64) -> Table {
         let mut table = Table::new(HEADINGS);
         for node in self.managers() {
-            match self.source(node) {
-                Source::Manager(keys) => self.add_manager_rows(node, keys, now_ms, &mut table),
+            match self.key_report(node) {
+                KeyReport::Live(keys) => self.add_manager_rows(node, keys, now_ms, &mut table),
                 // The manager didn't answer. Its last report has no record, log and snapshot counts.
-                Source::Cluster(keys) => table.row([
+                KeyReport::LastRecorded(keys) => table.row([
                     node.hostname.as_str(),
                     &keys.dek_epoch.to_string(),
                     &keys.dek_check,
@@ -131,7 +131,7 @@ impl Deks<'_> {
                     &self.unlock_key_text(keys.locks, keys.unlock_key_epoch),
                     &self.unreachable_text(node),
                 ]),
-                Source::Unknown => {
+                KeyReport::Unknown => {
                     table.row([&node.hostname, "", "", "", "", "", "", "", "", &self.unreachable_text(node)]);
                 }
             }
@@ -193,8 +193,8 @@ impl Deks<'_> {
     }
 
     fn manager_json(&self, node: &v1::Node) -> Value {
-        match self.source(node) {
-            Source::Manager(keys) => object!(keys =>
+        match self.key_report(node) {
+            KeyReport::Live(keys) => object!(keys =>
                 node_id: node.id, hostname: node.hostname, owes: self.unfinished_rotations(node),
                 state: self.state_text(keys),
                 unlock_key_epoch: keys.kek_epoch,
@@ -207,7 +207,7 @@ impl Deks<'_> {
                 pending_dek_epoch,
                 uses: keys.uses.iter().map(usage_json).collect::<Value>(),
             ),
-            Source::Cluster(keys) => object!(keys =>
+            KeyReport::LastRecorded(keys) => object!(keys =>
                 node_id: node.id, hostname: node.hostname, owes: self.unfinished_rotations(node),
                 state: self.unreachable_text(node),
                 unlock_key_epoch, locks, dek_epoch, dek_check,
@@ -215,7 +215,7 @@ impl Deks<'_> {
                 order,
                 as_of: time::rfc3339(keys.at_ms),
             ),
-            Source::Unknown => object!(node =>
+            KeyReport::Unknown => object!(node =>
                 node_id: node.id, hostname, owes: self.unfinished_rotations(node),
                 state: self.unreachable_text(node),
             ),
@@ -253,18 +253,18 @@ impl Deks<'_> {
     }
 
     /// Returns the best available information about the keys of the manager on `node`.
-    fn source(&self, node: &v1::Node) -> Source<'_> {
+    fn key_report(&self, node: &v1::Node) -> KeyReport<'_> {
         if let Some(manager) = self.status.managers.iter().find(|manager| manager.node_id == node.id)
             && let Some(keys) = &manager.keys
         {
-            return Source::Manager(keys);
+            return KeyReport::Live(keys);
         }
         if let Some(cluster_keys) = &self.cluster.keys
             && let Some(keys) = cluster_keys.managers.iter().find(|keys| keys.node_id == node.id)
         {
-            return Source::Cluster(keys);
+            return KeyReport::LastRecorded(keys);
         }
-        Source::Unknown
+        KeyReport::Unknown
     }
 
     /// Returns the number of the newest DEK rotation, or 0 if there has been none.

@@ -73,7 +73,8 @@ fn document(info: &v1::InfoResponse, lock: &Lock) -> Value {
 
 fn render_page(info: &v1::InfoResponse, lock: &Lock, now_ms: i64) -> String {
     let role = if info.role() == Role::Unspecified { "" } else { info.role().label() };
-    let awaited_keys = if let Lock::Locked(status) = lock { unlock::describe_waiting(status) } else { String::new() };
+    let awaited_keys =
+        if let Lock::Locked(status) = lock { unlock::describe_awaited_keys(status) } else { String::new() };
     let autolock = match lock {
         Lock::Unknown => String::new(),
         Lock::Locked(_) => "on".to_owned(),

@@ -93,7 +93,7 @@ pub async fn init(init: &SwarmInit, session: &mut Session) -> Result<(), Report>
         let token = answer.worker_token.as_ref().map(swarm::key_text).transpose()?;
         let document = json!({ "node_id": answer.node_id, "address": answer.address, "worker_token": token });
         if init.autolock {
-            session.output.note(unlock_key::UNLOCK_KEY_NOTE);
+            session.output.note(unlock_key::KEY_NOT_ACTIVE_NOTE);
         }
         return session.output.json(&document);
     }

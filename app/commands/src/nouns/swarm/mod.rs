@@ -134,10 +134,11 @@ pub fn inactive_key_epoch(cluster: &v1::Cluster) -> Option<u32> {
 
 /// Describes a disk key (DEK) rotation, and names the managers that haven't finished it. Returns `None` if all have.
 pub fn describe_unfinished_rotation(order: &v1::DekOrder, view: &ClusterView) -> Option<String> {
-    if order.owing.is_empty() {
+    let unfinished_manager_ids = &order.owing;
+    if unfinished_manager_ids.is_empty() {
         return None;
     }
-    let hostnames: Vec<&str> = order.owing.iter().map(|id| view.hostname(id)).collect();
+    let hostnames: Vec<&str> = unfinished_manager_ids.iter().map(|id| view.hostname(id)).collect();
     Some(format!(
         "DEK rotation {} ({}) is not finished on {}",
         order.number,

@@ -90,7 +90,8 @@ pub async fn lock(session: &Session) -> Result<Plan, Report> {
 }
 
 /// Builds the plan of `swarm lock`. It lists the managers and tasks that stop, and warns if the cluster will lose its
-/// quorum. `connected_id` is the id of the manager that we are connected to.
+/// quorum. Only the connected manager, `connected_id`, is locked, except in an embedded cluster, whose nodes all run in
+/// one process and lock together.
 fn lock_plan(view: &ClusterView, connected_id: &str, is_embedded: bool) -> Plan {
     let cluster = members::cluster_name(view);
     let subject =

@@ -35,7 +35,7 @@ pub struct SwarmUnlock {
 
 /// Docker's error messages.
 const NOT_LOCKED: &str = "swarm is not locked";
-const NOT_PART: &str = "this node is not part of a swarm";
+const NOT_IN_SWARM: &str = "this node is not part of a swarm";
 
 /// `swarm unlock`: reads keys or shares one at a time and sends them to the local managers, until none of them is
 /// locked.
@@ -44,7 +44,7 @@ pub async fn run(unlock: &SwarmUnlock, session: &mut Session) -> Result<(), Repo
     let mut status = lock_status(session).await?;
     check_locked(&status)?;
     if source.is_interactive() {
-        session.output.info(&describe_waiting(&status));
+        session.output.info(&describe_awaited_keys(&status));
     }
 
     let mut has_entered_key = false;
@@ -91,7 +91,7 @@ fn check_locked(status: &v1::LockStatus) -> Result<(), Report> {
         return Ok(());
     }
     if status.cluster_id.is_empty() {
-        return Err(Report::new(Exit::Conflict, NOT_PART)
+        return Err(Report::new(Exit::Conflict, NOT_IN_SWARM)
             .hint("create a cluster with `wardroom swarm init`, or join one with `wardroom swarm join`"));
     }
     Err(Report::new(Exit::Conflict, NOT_LOCKED).hint("`wardroom swarm info` shows the state of this machine"))
@@ -99,7 +99,7 @@ fn check_locked(status: &v1::LockStatus) -> Result<(), Report> {
 
 /// Describes which locked managers are waiting for which unlock key. For example,
 /// `manager-1, manager-2 wait for the unlock key of epoch 2 (check 0a1b2c3d)`.
-pub fn describe_waiting(status: &v1::LockStatus) -> String {
+pub fn describe_awaited_keys(status: &v1::LockStatus) -> String {
     let mut by_key: BTreeMap<(u32, &str), Vec<&str>> = BTreeMap::new();
     for manager in &status.managers {
         let key = (manager.unlock_key_epoch, manager.unlock_key_check.as_str());
@@ -142,7 +142,7 @@ fn progress_note(before: &v1::LockStatus, now: &v1::LockStatus) -> Option<String
         }
     }
     if !unlocked_names.is_empty() {
-        return Some(format!("unlocked: {}; {}", unlocked_names.join(", "), describe_waiting(now)));
+        return Some(format!("unlocked: {}; {}", unlocked_names.join(", "), describe_awaited_keys(now)));
     }
     if now.shares_have > before.shares_have {
         return Some(accepted_shares_text(now));
@@ -153,7 +153,7 @@ fn progress_note(before: &v1::LockStatus, now: &v1::LockStatus) -> Option<String
 /// Builds the error for input that ended before all managers were unlocked.
 fn incomplete_input_error(status: &v1::LockStatus, has_entered_key: bool, is_interactive: bool) -> Report {
     if !has_entered_key && is_interactive {
-        return Report::new(Exit::Locked, "cancelled, the swarm is still locked").hint(describe_waiting(status));
+        return Report::new(Exit::Locked, "cancelled, the swarm is still locked").hint(describe_awaited_keys(status));
     }
     if !has_entered_key {
         return Report::usage("no unlock key was entered")
@@ -165,7 +165,8 @@ fn incomplete_input_error(status: &v1::LockStatus, has_entered_key: bool, is_int
         return Report::new(Exit::Locked, text)
             .hint("continue with `wardroom swarm unlock`; accepted shares are kept for 15 minutes after the last one");
     }
-    Report::new(Exit::Locked, format!("the swarm is still locked: {}", describe_waiting(status))).hint(EARLIER_KEY_HINT)
+    Report::new(Exit::Locked, format!("the swarm is still locked: {}", describe_awaited_keys(status)))
+        .hint(EARLIER_KEY_HINT)
 }
 
 const EARLIER_KEY_HINT: &str =
@@ -179,7 +180,7 @@ fn explain_refusal(error: CallError, status: &v1::LockStatus) -> Report {
             Report::usage(text).hint("a key starts with SWMKEY-1-, and a share starts with SWMSHARE-1-")
         }
         _ if error.cause() == Some(Cause::WrongUnlockKey) => {
-            let waiting = if status.managers.is_empty() { String::new() } else { describe_waiting(status) + "; " };
+            let waiting = if status.managers.is_empty() { String::new() } else { describe_awaited_keys(status) + "; " };
             Report::new(Exit::Permission, text).hint(waiting + EARLIER_KEY_HINT)
         }
         CallError::Unavailable(_) if status.wait_ms > 0 => Report::new(Exit::Conflict, too_many_attempts_text(status))
@@ -217,6 +218,7 @@ pub fn lock_status_json(status: &v1::LockStatus) -> Value {
 /// `wardroom swarm lock`: locks the managers that the local socket serves. They stay locked until an operator enters
 /// the unlock key.
 pub async fn lock(session: &mut Session) -> Result<(), Report> {
+    // In the API, locking is called `Close`.
     if !session.approve(Ask::OnTerminal, Calls::of(&v1::CloseRequest {}), super::plans::lock(session)).await? {
         return Ok(());
     }
@@ -229,7 +231,7 @@ pub async fn lock(session: &mut Session) -> Result<(), Report> {
 }
 
 fn locked_message(status: &v1::LockStatus) -> String {
-    let awaited_keys = describe_waiting(status);
+    let awaited_keys = describe_awaited_keys(status);
     if awaited_keys.is_empty() {
         return "Swarm locked.\n".to_owned();
     }

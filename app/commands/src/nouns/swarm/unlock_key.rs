@@ -41,7 +41,7 @@ pub struct SwarmUnlockKey {
 
 /// The note that we print when autolock is turned on with JSON output. That output doesn't contain the new unlock key,
 /// so the user still has to display and activate it.
-pub const UNLOCK_KEY_NOTE: &str =
+pub const KEY_NOT_ACTIVE_NOTE: &str =
     "autolock takes effect once the unlock key is active; `wardroom swarm unlock-key` shows and activates it";
 
 /// `swarm unlock-key`: prints the unlock key, or rotates it. If the printed key is new and not active yet, printing it
@@ -61,7 +61,7 @@ pub async fn run(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<()
         return activate_shown_key(answer.epoch, arguments, session).await;
     }
     if !arguments.quiet && !session.output.is_json() {
-        note_older_keys(&cluster, answer.epoch, session).await;
+        note_managers_with_other_keys(&cluster, answer.epoch, session).await;
     }
     Ok(())
 }
@@ -90,6 +90,7 @@ fn check_threshold(arguments: &SwarmUnlockKey) -> Result<(), Report> {
 }
 
 async fn read_key(arguments: &SwarmUnlockKey, session: &Session) -> Result<v1::GetUnlockKeyResponse, CallError> {
+    // An omitted option becomes 0, which selects the current key and doesn't split it into shares.
     let message = v1::GetUnlockKeyRequest {
         epoch: arguments.epoch.unwrap_or_default(),
         shares: arguments.shares.unwrap_or_default(),
@@ -164,7 +165,7 @@ pub async fn show_and_activate_new_key(session: &mut Session) -> Result<KeyTarge
 }
 
 /// Prints a note for each manager that the printed key does not unlock.
-async fn note_older_keys(cluster: &v1::Cluster, printed_epoch: u32, session: &mut Session) {
+async fn note_managers_with_other_keys(cluster: &v1::Cluster, printed_epoch: u32, session: &mut Session) {
     // Errors are ignored, because this is only a note.
     let (Some(keys), Ok(view)) = (&cluster.keys, session.view(&[Kind::Node]).await) else {
         return;
@@ -178,7 +179,8 @@ async fn note_older_keys(cluster: &v1::Cluster, printed_epoch: u32, session: &mu
 
 /// Describes which key a manager needs instead of the printed one. Returns `None` if it needs the printed key.
 fn other_key_remark(manager: &v1::ManagerKeys, printed_epoch: u32) -> Option<String> {
-    if !manager.locks {
+    let needs_unlock_key = manager.locks;
+    if !needs_unlock_key {
         return Some("does not need a key yet".to_owned());
     }
     let epoch = manager.unlock_key_epoch;

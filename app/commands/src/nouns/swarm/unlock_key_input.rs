@@ -36,7 +36,8 @@ impl KeySource {
     /// Opens the source that the options name. The default is a prompt if standard input is a terminal, and otherwise
     /// standard input.
     pub fn open(unlock: &SwarmUnlock) -> Result<Self, Report> {
-        if !unlock.misplaced.is_empty() {
+        let has_positional_argument = !unlock.misplaced.is_empty();
+        if has_positional_argument {
             return Err(Report::usage("an unlock key cannot be passed as an argument").hint(format!(
                 "if the argument was a key, rotate it, because other users may have seen it and it may be in your \
                  shell history; {INPUT_HINT}"

@@ -27,7 +27,7 @@ fn locked() -> v1::LockStatus {
 #[test]
 fn each_missing_unlock_key_is_named() {
     assert_eq!(
-        describe_waiting(&locked()),
+        describe_awaited_keys(&locked()),
         "m1 waits for the unlock key of epoch 2 (check ffee0011); \
          m2, m10 wait for the unlock key of epoch 3 (check 0a1b2c3d)"
     );

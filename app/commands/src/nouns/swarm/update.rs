@@ -93,7 +93,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
         None => return Ok(()),
         // JSON output does not contain the key, so the key is not activated yet.
         Some(AutolockChange::On) if session.output.is_json() => {
-            session.output.note(unlock_key::UNLOCK_KEY_NOTE);
+            session.output.note(unlock_key::KEY_NOT_ACTIVE_NOTE);
             return Ok(());
         }
         Some(AutolockChange::On) => unlock_key::show_and_activate_new_key(session).await?,
@@ -118,12 +118,12 @@ enum AutolockChange {
 async fn autolock_change(update: &SwarmUpdate, session: &Session) -> Result<Option<AutolockChange>, Report> {
     match update.autolock {
         None => Ok(None),
-        Some(wanted) => Ok(change_towards(&session.cluster().await?, wanted)),
+        Some(wanted) => Ok(required_autolock_change(&session.cluster().await?, wanted)),
     }
 }
 
 /// Returns the change that brings autolock to the requested setting, or `None` if it has that setting already.
-fn change_towards(cluster: &v1::Cluster, turn_on: bool) -> Option<AutolockChange> {
+fn required_autolock_change(cluster: &v1::Cluster, turn_on: bool) -> Option<AutolockChange> {
     // Autolock only takes effect once its key has been shown and activated. Until then we treat it as off, so that
     // turning it on again shows and activates the key.
     let is_in_effect = cluster.autolock && swarm::inactive_key_epoch(cluster).is_none();
@@ -149,10 +149,14 @@ mod tests {
             keys: Some(v1::ClusterKeys { unlock_key_epoch: 2, unlock_key_kept_at_ms, ..v1::ClusterKeys::default() }),
             ..v1::Cluster::default()
         };
-        assert_eq!(change_towards(&cluster(false, 5), true), Some(AutolockChange::On));
-        assert_eq!(change_towards(&cluster(false, 5), false), None);
-        assert_eq!(change_towards(&cluster(true, 5), true), None);
-        assert_eq!(change_towards(&cluster(true, 5), false), Some(AutolockChange::Off));
-        assert_eq!(change_towards(&cluster(true, 0), true), Some(AutolockChange::On), "the key was never shown");
+        assert_eq!(required_autolock_change(&cluster(false, 5), true), Some(AutolockChange::On));
+        assert_eq!(required_autolock_change(&cluster(false, 5), false), None);
+        assert_eq!(required_autolock_change(&cluster(true, 5), true), None);
+        assert_eq!(required_autolock_change(&cluster(true, 5), false), Some(AutolockChange::Off));
+        assert_eq!(
+            required_autolock_change(&cluster(true, 0), true),
+            Some(AutolockChange::On),
+            "the key was never shown"
+        );
     }
 }

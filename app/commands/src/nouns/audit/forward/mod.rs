@@ -19,7 +19,7 @@ use wardroom_api::{Backoff, ClusterView, WatchFeed};
 use wardroom_ca::durable_file;
 use wardroom_report::{Exit, Report, sanitize};
 
-use self::progress::Progress;
+use self::progress::PositionReporter;
 use self::sink::Sink;
 use super::{audit_feed, newest_records};
 use crate::follow::wait::next_message;
@@ -49,8 +49,8 @@ pub struct AuditForward {
 /// The maximum length of the queue of unsent records. While the queue is full, the forwarder reads no new records. The
 /// cluster itself keeps this many records.
 const UNSENT_MAX: usize = 10_000;
-const FIRST_PAUSE: Duration = Duration::from_secs(1);
-const BACKOFF: Backoff = Backoff::new(FIRST_PAUSE, Duration::from_secs(60));
+const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
+const INITIAL_BACKOFF: Backoff = Backoff::new(FIRST_RETRY_DELAY, Duration::from_secs(60));
 const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 /// If a receiver suddenly refuses all records but accepted one within this time, we assume that it is restarting. We
 /// then retry instead of giving up.
@@ -66,15 +66,15 @@ pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Re
         None => format!("{}/{}", wardroom_api::hostname().unwrap_or_default(), sink.kind()),
     };
     let mut forwarder = Forwarder {
-        progress: Progress::start(session, name, unsent.last.sequence),
+        position_reporter: PositionReporter::start(session, name, unsent.last_queued.sequence),
         destination: &forward.to,
         sink,
-        refused: Sink::file(format!("{}.refused", position_file.display())),
+        refused_records_file: Sink::file(format!("{}.refused", position_file.display())),
         unsent,
         position_file,
         unsaved_position: None,
         last_accepted_at: None,
-        backoff: BACKOFF,
+        backoff: INITIAL_BACKOFF,
         retry_at: Instant::now(),
     };
 
@@ -113,10 +113,10 @@ fn position_file(forward: &AuditForward, sink: &Sink) -> Result<PathBuf, Report>
 struct Forwarder<'a> {
     /// The destination as the user has typed it, for messages.
     destination: &'a str,
-    progress: Progress,
+    position_reporter: PositionReporter,
     sink: Sink,
     /// The file for the records that the receiver will never accept.
-    refused: Sink,
+    refused_records_file: Sink,
     unsent: UnsentRecords,
     position_file: PathBuf,
     /// Set if a record was sent, but writing its position to `position_file` hasn't succeeded yet. No further record is
@@ -153,11 +153,11 @@ impl Forwarder<'_> {
                 self.retry_later(&reason, session);
                 return Ok(());
             }
-            self.progress.update(position.sequence);
+            self.position_reporter.update(position.sequence);
             self.unsaved_position = None;
         }
 
-        let was_failing = self.backoff != BACKOFF;
+        let was_failing = self.backoff != INITIAL_BACKOFF;
         if was_failing {
             notify(&format!("resumed sending records to {destination}"), session);
         }
@@ -184,7 +184,7 @@ impl Forwarder<'_> {
         if refuses_this_record {
             let number = record.sequence;
             let file = self.position_file.display();
-            if let Err(write_error) = self.refused.send(record).await {
+            if let Err(write_error) = self.refused_records_file.send(record).await {
                 return Ok(Attempt::Retry(format!(
                     "cannot write {file}.refused, so forwarding has stopped: {write_error}; {destination} refused \
                      record {number}: {error}"
@@ -194,7 +194,7 @@ impl Forwarder<'_> {
             notify(&format!("{destination} refused record {number}, {detail}"), session);
             return Ok(Attempt::Done);
         }
-        if refuses_all_records && !self.may_be_restarting() {
+        if refuses_all_records && !self.receiver_may_be_restarting() {
             let hint = "correct the address, its permissions or --key-file; the next run continues after the \
                         last accepted record";
             return Err(Report::new(Exit::Permission, format!("{destination} refuses all records: {error}")).hint(hint));
@@ -204,7 +204,7 @@ impl Forwarder<'_> {
     }
 
     /// Whether the receiver has accepted a record so recently that a refusal may be caused by its restart.
-    fn may_be_restarting(&self) -> bool {
+    fn receiver_may_be_restarting(&self) -> bool {
         self.last_accepted_at.is_some_and(|at| at.elapsed() < RESTART_WINDOW)
     }
 
@@ -250,17 +250,17 @@ struct UnsentRecords {
     records: VecDeque<AuditRecord>,
     /// The position of the newest record in the queue. If the queue is empty, the position of the last record that was
     /// sent.
-    last: Position,
+    last_queued: Position,
 }
 
 impl UnsentRecords {
     /// Creates an empty queue that continues after the record at `last`.
-    fn after(last: Position) -> Self {
-        Self { last, ..Self::default() }
+    fn after(last_queued: Position) -> Self {
+        Self { last_queued, ..Self::default() }
     }
 
     fn add(&mut self, record: AuditRecord) {
-        self.last = Position::of(&record);
+        self.last_queued = Position::of(&record);
         self.records.push_back(record);
     }
 
@@ -268,7 +268,7 @@ impl UnsentRecords {
     /// which case the caller has to fetch the missing records.
     fn add_consecutive(&mut self, records: impl Iterator<Item = AuditRecord>) -> bool {
         for record in records {
-            if !self.last.matches(record.sequence.saturating_sub(1), &record.previous) {
+            if !self.last_queued.matches(record.sequence.saturating_sub(1), &record.previous) {
                 return false;
             }
             self.add(record);
@@ -282,20 +282,20 @@ impl UnsentRecords {
     /// restored from a backup, so that we have to send all of its records again.
     fn add_stored(&mut self, stored: Vec<AuditRecord>) -> Option<String> {
         let mut warning = None;
-        if self.is_different_chain(&stored) {
-            let last = self.last.sequence;
-            self.last = Position::default();
+        if self.is_log_replaced(&stored) {
+            let last = self.last_queued.sequence;
+            self.last_queued = Position::default();
             warning = Some(format!(
                 "audit record {last} is missing or has changed, so the cluster was restored or re-created; sending all \
                  of its records"
             ));
         }
 
-        let last_queued = self.last.sequence;
+        let last_queued = self.last_queued.sequence;
         for record in stored.into_iter().filter(|record| record.sequence > last_queued) {
             // A forwarder that starts without a position has lost nothing, even if the oldest records are deleted.
-            let has_position = self.last.sequence > 0;
-            let gap_start = self.last.sequence + 1;
+            let has_position = self.last_queued.sequence > 0;
+            let gap_start = self.last_queued.sequence + 1;
             let gap_end = record.sequence - 1;
             if has_position && gap_start <= gap_end {
                 warning = Some(format!("records {gap_start} to {gap_end} are lost: the cluster no longer has them"));
@@ -307,13 +307,13 @@ impl UnsentRecords {
 
     /// Whether the cluster's log is no longer the one that we were forwarding, as happens after a restore. That is so
     /// if the log ends before our last position, or has a different record at that position.
-    fn is_different_chain(&self, stored: &[AuditRecord]) -> bool {
+    fn is_log_replaced(&self, stored: &[AuditRecord]) -> bool {
         let newest = stored.last().map_or(0, |newest| newest.sequence);
-        if newest < self.last.sequence {
+        if newest < self.last_queued.sequence {
             return true;
         }
-        let same_number = stored.iter().find(|record| record.sequence == self.last.sequence);
-        same_number.is_some_and(|record| !self.last.matches(record.sequence, &record.hash))
+        let same_number = stored.iter().find(|record| record.sequence == self.last_queued.sequence);
+        same_number.is_some_and(|record| !self.last_queued.matches(record.sequence, &record.hash))
     }
 }
 
@@ -326,7 +326,7 @@ async fn fill_gap(unsent: &mut UnsentRecords, session: &mut Session) -> WatchFee
         Ok(feed) => feed,
         Err(report) => {
             session.output.note(&format!("{}; retrying", report.message));
-            tokio::time::sleep(FIRST_PAUSE).await;
+            tokio::time::sleep(FIRST_RETRY_DELAY).await;
             audit_feed(session)
         }
     }

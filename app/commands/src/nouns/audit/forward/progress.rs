@@ -11,13 +11,13 @@ use wardroom_report::sanitize;
 use crate::session::Session;
 
 /// The shortest time between two reports. It limits the load, because each report adds an entry to the Raft log.
-const PAUSE: Duration = Duration::from_secs(5);
+const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
 /// A handle to the task that reports the forwarder's position. The task ends after this handle is dropped.
 #[derive(Default)]
-pub struct Progress(watch::Sender<u64>);
+pub struct PositionReporter(watch::Sender<u64>);
 
-impl Progress {
+impl PositionReporter {
     /// Starts a background task that reports the forwarder's position under `name`, beginning with `sequence`. Nothing
     /// is reported if the session is read-only or the cluster has no monitoring.
     pub fn start(session: &Session, name: String, sequence: u64) -> Self {
@@ -46,6 +46,7 @@ async fn report_continuously(client: Client, name: String, mut last_sent: watch:
             if error.kind() == CallKind::PermissionDenied {
                 return;
             }
+            // The cluster refuses to track this forwarder, for example because it already tracks too many.
             if error.kind() == CallKind::Precondition && !has_warned {
                 has_warned = true;
                 let _ = writeln!(
@@ -56,8 +57,8 @@ async fn report_continuously(client: Client, name: String, mut last_sent: watch:
             }
         }
 
-        tokio::time::sleep(PAUSE).await;
-        // Wait for a new sequence number. `changed` fails once `Progress` is dropped, which ends this task.
+        tokio::time::sleep(REPORT_INTERVAL_MIN).await;
+        // Wait for a new sequence number. `changed` fails once `PositionReporter` is dropped, which ends this task.
         if result.is_ok() && last_sent.changed().await.is_err() {
             return;
         }

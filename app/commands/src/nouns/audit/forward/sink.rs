@@ -21,7 +21,7 @@ use crate::time;
 const LOCAL_SYSLOG: &str = "/dev/log";
 
 /// The syslog priority of our messages: facility `authpriv` (10) and severity `notice` (5).
-const PRIORITY: u32 = 10 * 8 + 5;
+const SYSLOG_PRIORITY: u32 = 10 * 8 + 5;
 
 /// A destination for audit records. A file or a connection is opened when the first record is sent.
 pub enum Sink {
@@ -89,7 +89,7 @@ impl Sink {
 
                 // RFC 5424, with the length before each message.
                 let at = time::rfc3339(record.at_ms);
-                let text = format!("<{PRIORITY}>1 {at} - wardroom {} audit - {line}", std::process::id());
+                let text = format!("<{SYSLOG_PRIORITY}>1 {at} - wardroom {} audit - {line}", std::process::id());
                 stream.write_all(format!("{} {text}", text.len()).as_bytes()).await?;
                 *connection = Some(stream);
                 Ok(())
@@ -132,7 +132,7 @@ fn is_same_file(file: &File, path: &Path) -> bool {
 
 fn send_to_local_syslog(line: &str) -> io::Result<()> {
     let socket = UnixDatagram::unbound()?;
-    let text = format!("<{PRIORITY}>wardroom[{}]: {line}", std::process::id());
+    let text = format!("<{SYSLOG_PRIORITY}>wardroom[{}]: {line}", std::process::id());
     match socket.send_to(text.as_bytes(), LOCAL_SYSLOG) {
         Ok(_) => Ok(()),
         // The record is too large for a datagram, so sending it again would not help.

@@ -68,14 +68,14 @@ async fn a_refused_record_is_reported_as_kept_only_once_it_is() {
     let mut forwarder = Forwarder {
         destination: &to,
         sink: Sink::Webhook(Webhook::new(&to, None, None).unwrap()),
-        refused: Sink::File(refused.clone(), None),
+        refused_records_file: Sink::File(refused.clone(), None),
         unsent: UnsentRecords::default(),
         position_file: position,
         unsaved_position: None,
         last_accepted_at: None,
-        backoff: BACKOFF,
+        backoff: INITIAL_BACKOFF,
         retry_at: Instant::now(),
-        progress: Progress::default(),
+        position_reporter: PositionReporter::default(),
     };
     assert!(forwarder.unsent.add_consecutive(chain("a", 1..=1).into_iter()));
     let (output, recorder) = crate::fixture::output();
@@ -91,7 +91,7 @@ async fn a_refused_record_is_reported_as_kept_only_once_it_is() {
     forwarder.send_next(&mut session).await.unwrap();
     let warning = warnings();
     assert!(warning.contains("was saved in") && refused.is_file() && !forwarder.has_work(), "{warning}");
-    assert!(!forwarder.may_be_restarting(), "the receiver has accepted nothing");
+    assert!(!forwarder.receiver_may_be_restarting(), "the receiver has accepted nothing");
     answers.join().unwrap();
 }
 

@@ -25,7 +25,7 @@ pub fn build_spec(create: &ServiceCreate) -> Result<v1::ServiceSpec, Report> {
 
 /// Determines what the tasks run: an image, a command, or nothing if they only deliver files.
 fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
-    check_options(create)?;
+    check_image_is_not_option(create)?;
     let image = create.image.image.clone();
     // As in Docker, the first of the `words` is the image, unless `--image` names it. `create.command` follows `--`.
     let mut args = create.words.clone();
@@ -65,7 +65,7 @@ fn run_spec(create: &ServiceCreate) -> Result<v1::RunSpec, Report> {
 
 /// Fails if the image name starts with a hyphen. Such a name is really an unknown option that clap has taken for the
 /// image.
-fn check_options(create: &ServiceCreate) -> Result<(), Report> {
+fn check_image_is_not_option(create: &ServiceCreate) -> Result<(), Report> {
     match create.words.first() {
         Some(arg) if arg.starts_with('-') => Err(grammar::unknown_option_error("service create", arg)),
         _ => Ok(()),

@@ -299,7 +299,7 @@ fn apply_setting_value(setting: &Setting, edit: Edit, value: &str, spec: &mut v1
 /// Parses a secret, config, network, mount or port from `text`, and adds it to the spec. With [`Edit::Add`], a mount or
 /// port replaces an existing one with the same target.
 fn add_part(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
-    let replaces_existing = edit != Edit::Put;
+    let replaces_existing = edit != Edit::SetOrAppend;
     let run = spec.run.get_or_insert_default();
     match part {
         Part::Secrets | Part::Configs => add_grant(part, edit, text, spec)?,
