@@ -6,7 +6,7 @@ use wardroom_view::attention::{CheckResult, Severity};
 use wardroom_view::format;
 
 use super::Canvas;
-use super::parts::layout::{Height, MARGIN, TITLE_HEIGHT, stack, wrap_width};
+use super::parts::layout::{Height, MARGIN, TITLE_HEIGHT, split_by_heights, wrap_width};
 use super::parts::{details, list};
 use crate::model::{ListId, Model};
 use crate::rows::lists::monitoring::checks;
@@ -27,27 +27,27 @@ pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
     if area.height >= MIN_HEIGHT_FOR_PREVIEW && model.focused_list() == ListId::Due {
         area.height -= PREVIEW_HEIGHT;
     }
-    let fix = match model.selected(ListId::Checks) {
+    let finding_details = match model.selected(ListId::Checks) {
         Some(key) if area.height >= MIN_HEIGHT_FOR_FIX => checks::details(model, key),
         _ => None,
     };
-    let fix_height = match &fix {
-        Some(fix) => TITLE_HEIGHT + to_u16(fix.lines(wrap_width(area)).len()),
+    let finding_details_height = match &finding_details {
+        Some(finding_details) => TITLE_HEIGHT + to_u16(finding_details.lines(wrap_width(area)).len()),
         None => 0,
     };
 
     let third = area.height / 3;
-    let [findings_area, fix_area, due_area] = stack(
+    let [findings_area, finding_details_area, due_area] = split_by_heights(
         area,
         [
-            Height::new(third, list::height_within(model, ListId::Checks, area)),
-            Height::new(third, fix_height),
-            Height::new(third, list::height_within(model, ListId::Due, area)),
+            Height::between(third, list::height_within(model, ListId::Checks, area)),
+            Height::between(third, finding_details_height),
+            Height::between(third, list::height_within(model, ListId::Due, area)),
         ],
     );
     list::draw_under_tabs(canvas, findings_area, model, ListId::Checks, findings_summary(model));
-    if let Some(fix) = fix {
-        details::draw(canvas, fix_area, &fix);
+    if let Some(finding_details) = finding_details {
+        details::draw(canvas, finding_details_area, &finding_details);
     }
     list::draw(canvas, due_area, model, ListId::Due, "What is due", due::omitted_note(model));
 }

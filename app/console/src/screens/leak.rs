@@ -6,7 +6,7 @@ use wardroom_view::exposure::{Exposure, Goal, Step};
 use wardroom_view::{credentials, format, time};
 
 use super::charts::axis;
-use super::parts::layout::{BLANK_LINE, Height, TITLE_HEIGHT, line_at, stack, table_height, wrap_width};
+use super::parts::layout::{BLANK_LINE, Height, TITLE_HEIGHT, line_at, split_by_heights, table_height, wrap_width};
 use super::parts::list;
 use super::parts::page::draw_page_title;
 use super::parts::text::wrap_styled;
@@ -65,13 +65,13 @@ fn draw_leak(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Expo
     }
     let steps_height = list::height_within(model, ListId::LeakSteps, area) + FIX_LINE_HEIGHT;
     let limits_height = TITLE_HEIGHT + to_u16(wrap_sentences(&exposure.limitations, width).len());
-    let [holders_area, others_area, steps_area, limits_area] = stack(
+    let [holders_area, others_area, steps_area, limits_area] = split_by_heights(
         area,
         [
-            Height::new(table_height(2), list::full_height(model, ListId::LeakHolders)),
-            Height::new(MIN_OTHER_HOLDERS_HEIGHT, to_u16(other_holders.len())),
+            Height::between(table_height(2), list::full_height(model, ListId::LeakHolders)),
+            Height::between(MIN_OTHER_HOLDERS_HEIGHT, to_u16(other_holders.len())),
             Height::exact(steps_height),
-            Height::new(0, limits_height),
+            Height::between(0, limits_height),
         ],
     );
 
@@ -146,8 +146,10 @@ fn draw_revocation_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, ti
     if steps_height + explanation_height + holders_height + 2 * BLANK_LINE > area.height {
         holders_height = 0;
     }
-    let [steps_area, explanation_area, holders_area] =
-        stack(area, [Height::exact(steps_height), Height::exact(explanation_height), Height::new(0, holders_height)]);
+    let [steps_area, explanation_area, holders_area] = split_by_heights(
+        area,
+        [Height::exact(steps_height), Height::exact(explanation_height), Height::between(0, holders_height)],
+    );
 
     let note = open_credential_warning(exposure) + progress_note(model, exposure);
     list::draw_spaced(canvas, steps_area, model, ListId::LeakSteps, list::Title::Text(title), note, BLANK_LINE);
@@ -156,8 +158,8 @@ fn draw_revocation_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, ti
     draw_holders(canvas, holders_area, model, exposure);
 }
 
-/// Returns a warning if a leaked credential, such as a database password, has not been disabled yet in the system that
-/// accepts it. If there are several, it is about the newest. Otherwise the text is empty.
+/// Warns if a leaked key or database password is not fully withdrawn: it still works, or it is disabled but sessions
+/// that used it may still be open. If there are several, the warning is about the newest. Empty if there is none.
 fn open_credential_warning(exposure: &Exposure) -> Text {
     match exposure.credentials.iter().rfind(|credential| credentials::is_open(credential)) {
         Some(credential) if credentials::is_key(credential) => bad("the key still works, "),
@@ -167,7 +169,7 @@ fn open_credential_warning(exposure: &Exposure) -> Text {
     }
 }
 
-/// Explains why a step is not done yet, and how to do it.
+/// Explains why a step of closing the leak is not done yet, and how to do it.
 fn explain_unfinished_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>, width: usize) -> Vec<Text> {
     let Some(step) = row.step else {
         // A row without a step shows a follow-up job for the operator, such as deleting backups.
@@ -209,8 +211,8 @@ fn explain_step_state(model: &Model, exposure: &Exposure, step: &Step, width: us
     wrap_styled(&step.detail, width, Tone::Plain)
 }
 
-/// Returns the line that says what the key `f` does for a step. It shows `command`, or offers to restart
-/// `restart_count` services if there are several.
+/// Returns the hint for the key `f`, which carries out a step of closing the leak. It shows the step's `command`. If
+/// the step restarts several services (`restart_count`), it gives their number instead.
 fn fix_line(restart_count: usize, command: &str) -> Text {
     if restart_count > 1 {
         key("f") + plain(format!("  restart these {restart_count} services"))
@@ -219,7 +221,8 @@ fn fix_line(restart_count: usize, command: &str) -> Text {
     }
 }
 
-/// Says how many steps are done. The note is green only if all of them are.
+/// Says how many steps of closing the leak are done. If only the operator's follow-up jobs remain, it gives the state
+/// of the leak instead, unless revoking the secret has disrupted a service. It is green only if all are done.
 fn progress_note(model: &Model, exposure: &Exposure) -> Text {
     let rows = step_rows(model);
     let done_count = rows.iter().filter(|row| row.is_done()).count();

@@ -47,8 +47,8 @@ pub fn split_area(model: &Model, area: Rect) -> [Rect; 2] {
     }
 }
 
-/// Returns the label, such as `lesson 3 of 13`, that the header shows instead of the cluster's name. Returns `None` if
-/// no lesson is running.
+/// Returns the label, such as `lesson 3 of 13`, that the header shows instead of the cluster's name. Only built-in
+/// lessons have a number. Returns `None` if no lesson is running.
 pub fn header_label(model: &Model) -> Option<String> {
     let lesson_state = model.lesson_state.as_ref()?;
     Some(match lesson_state.number {
@@ -122,7 +122,8 @@ fn draw_at_bottom(canvas: &mut Canvas<'_>, area: Rect, model: &Model, lesson_sta
 /// the screen must already be drawn in `area`.
 pub fn highlight_goal_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(goal) = model.visible_lesson().and_then(LessonState::latest_goal) else { return };
-    let matches = canvas.find(area, prose_text(model, &goal.look).trim());
+    let text_to_highlight = prose_text(model, &goal.look);
+    let matches = canvas.find(area, text_to_highlight.trim());
     // Prefer a match near the left edge, where it is the name of a row. Otherwise take the first match anywhere.
     let row_name = matches.iter().find(|text_area| text_area.x <= area.x + MAX_NAME_INDENT);
     if let Some(&text_area) = row_name.or(matches.first()) {
@@ -137,10 +138,11 @@ fn available_keys(model: &Model, lesson_state: &LessonState) -> Vec<(String, &'s
     let restart = ("F4", "start again");
     let hide = ("F5", "hide");
     let list = (":learn list", "all lessons");
+    let has_closing_answer = !lesson_state.lesson.answer.0.is_empty();
     let stage_keys = match lesson_state.stage {
         LessonStage::Confirming => vec![("F4", "start"), next, hide, list],
         LessonStage::Running => vec![("F1", "hint"), ("F2", "show me"), next, restart, hide],
-        LessonStage::Ended if !lesson_state.lesson.answer.0.is_empty() => {
+        LessonStage::Ended if has_closing_answer => {
             vec![("F1", "answer"), next, restart, hide, list]
         }
         LessonStage::Ended | LessonStage::Failed(_) => vec![next, restart, hide, list],
@@ -296,6 +298,7 @@ fn hint_text(model: &Model, lesson_state: &LessonState) -> String {
 /// Otherwise the text is empty.
 fn mistake_text(model: &Model, lesson_state: &LessonState) -> String {
     let Some(goal) = lesson_state.goal() else { return String::new() };
+    // A slip is an anticipated mistake: a condition on the cluster's current state (`when`), and the advice (`say`).
     let lesson_facts = fact_source(model);
     match goal.slips.iter().find(|mistake| mistake.when.holds(&lesson_facts)) {
         Some(mistake) => prose_text(model, &mistake.say),

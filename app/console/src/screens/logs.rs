@@ -144,35 +144,35 @@ fn status_note(logs: &Logs, selected_key: Option<&str>) -> Text {
 }
 
 /// An event that is shown between a service's log lines: the start or the failure of a rotation of one of its secrets.
-struct Milestone {
+struct RotationEvent {
     at_ms: i64,
     text: Text,
 }
 
 /// Returns the starts and failures of all rotations that have affected the service whose logs are shown, oldest first.
-fn rotation_milestones(model: &Model) -> Vec<Milestone> {
+fn rotation_events(model: &Model) -> Vec<RotationEvent> {
     let view = &model.cluster;
     let ScreenId::Logs { service: service_id, .. } = model.screen() else { return Vec::new() };
     let Some(spec) = view.services.get(service_id).and_then(|service| service.spec.as_ref()) else { return Vec::new() };
     let secret_ids: BTreeSet<&str> = spec.grants.iter().map(|grant| grant.secret_id.as_str()).collect();
 
-    let mut milestones = Vec::new();
+    let mut events = Vec::new();
     for rotation in secret_ids.into_iter().flat_map(|id| view.rotations.owned_by(id)) {
         if rotation.services.iter().all(|service| service.service_id != *service_id) {
             continue;
         }
         let name = &rotation.secret_name;
         let start = accent(format!("{} rotation of {name} to v{} started", symbol::RENEWED, rotation.to));
-        milestones.push(Milestone { at_ms: rotation.started_at_ms, text: start });
+        events.push(RotationEvent { at_ms: rotation.started_at_ms, text: start });
         let failure = match rotation.phase() {
             RotationPhase::RolledBack => format!("{name} rolled back to v{}", rotation.from),
             RotationPhase::Failed => format!("rotation of {name} failed"),
             _ => continue,
         };
-        milestones.push(Milestone { at_ms: rotation.finished_at_ms, text: bad(format!("{} {failure}", symbol::BAD)) });
+        events.push(RotationEvent { at_ms: rotation.finished_at_ms, text: bad(format!("{} {failure}", symbol::BAD)) });
     }
-    milestones.sort_by_key(|milestone| milestone.at_ms);
-    milestones
+    events.sort_by_key(|event| event.at_ms);
+    events
 }
 
 /// The layout of the scrollable output. Each row of `list` is one log line, and its key is the number of that line.
@@ -181,7 +181,7 @@ struct Output<'a> {
     model: &'a Model,
     logs: &'a Logs,
     list: &'a List,
-    milestones: Vec<Milestone>,
+    rotation_events: Vec<RotationEvent>,
     /// The short name of each task, in the order of `logs.tasks`.
     task_names: Vec<SafeText>,
     name_width: u16,
@@ -197,7 +197,7 @@ impl<'a> Output<'a> {
         if task_names.len() > 1 {
             text_x += TASK_MARKER_WIDTH + name_width + MARGIN;
         }
-        Self { area, model, logs, list, milestones: rotation_milestones(model), task_names, name_width, text_x }
+        Self { area, model, logs, list, rotation_events: rotation_events(model), task_names, name_width, text_x }
     }
 
     /// Draws as many lines as fit. The selected line is always among them.
@@ -217,8 +217,8 @@ impl<'a> Output<'a> {
                 self.draw_part(canvas, y, line, part, is_first_part);
                 row_of_line.push(row);
             }
-            for milestone in self.milestones_after(key).iter().take(height - row_of_line.len()) {
-                draw_milestone(canvas, below(self.area, to_u16(row_of_line.len())), milestone);
+            for event in self.rotation_events_after(key).iter().take(height - row_of_line.len()) {
+                draw_rotation_event(canvas, below(self.area, to_u16(row_of_line.len())), event);
                 row_of_line.push(NO_ROW);
             }
         }
@@ -240,7 +240,7 @@ impl<'a> Output<'a> {
         let mut needed_height = 0;
         for row in (first_row..=selected_row).rev() {
             let key = &self.list.keys[row];
-            needed_height += self.text_parts(key).len() + self.milestones_after(key).len();
+            needed_height += self.text_parts(key).len() + self.rotation_events_after(key).len();
             if needed_height > height {
                 return (row + 1).min(selected_row);
             }
@@ -263,7 +263,7 @@ impl<'a> Output<'a> {
     }
 
     /// Returns the rotation events that happened between the log line with this key and the next log line.
-    fn milestones_after(&self, key: &str) -> &[Milestone] {
+    fn rotation_events_after(&self, key: &str) -> &[RotationEvent] {
         let Ok(number) = key.parse::<u64>() else { return &[] };
         let Some(line) = self.logs.get(number) else { return &[] };
         let until_ms = match self.logs.get(number + 1) {
@@ -273,9 +273,9 @@ impl<'a> Output<'a> {
             None if self.logs.is_held() => return &[],
             None => i64::MAX,
         };
-        let start = self.milestones.partition_point(|milestone| milestone.at_ms < line.at_ms);
-        let end = self.milestones.partition_point(|milestone| milestone.at_ms < until_ms);
-        self.milestones.get(start..end).unwrap_or_default()
+        let start = self.rotation_events.partition_point(|event| event.at_ms < line.at_ms);
+        let end = self.rotation_events.partition_point(|event| event.at_ms < until_ms);
+        self.rotation_events.get(start..end).unwrap_or_default()
     }
 
     /// Draws one screen line of a log line, which may be wrapped over several. Only the first has the time and the name
@@ -321,10 +321,10 @@ fn short_task_name(model: &Model, task: &LoggedTask) -> SafeText {
     SafeText::new(model.cluster.hostname(suffix)).cut(MAX_NAME_WIDTH)
 }
 
-fn draw_milestone(canvas: &mut Canvas<'_>, area: Rect, milestone: &Milestone) {
-    let timestamp = dim(time::clock(milestone.at_ms)) + "  ".into();
+fn draw_rotation_event(canvas: &mut Canvas<'_>, area: Rect, event: &RotationEvent) {
+    let timestamp = dim(time::clock(event.at_ms)) + "  ".into();
     let width = width_from(area, x_after_time(area));
-    canvas.lines(area, [timestamp + message_on_rule(milestone.text.clone(), width.into())]);
+    canvas.lines(area, [timestamp + message_on_rule(event.text.clone(), width.into())]);
 }
 
 /// Puts a message on a horizontal rule, which sets it apart from the output of the tasks.

@@ -104,7 +104,7 @@ fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         // A command or a filter is typed on a line at the bottom, so the screen behind it is still drawn.
         None | Some(Overlay::Command(_) | Overlay::Filter(..)) => {
             if let Some(locked) = &model.lock {
-                canvas.unfaded(|canvas| lock::draw(canvas, area, model, locked));
+                canvas.without_dimming(|canvas| lock::draw(canvas, area, model, locked));
             } else if let Some(page) = &model.operation {
                 operation::draw(canvas, area, model, page);
             } else {
@@ -163,8 +163,9 @@ fn draw_screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// itself, and the area for the preview, which is `None` if the preview does not go at the side.
 fn split_off_preview(area: Rect, model: &Model) -> (Rect, Option<Rect>) {
     let screen = model.screen();
+    // Short lists keep the whole width too, because their preview fits below them.
     let keeps_whole_width =
-        charts::takes_whole_width(screen) || preview::needs_whole_width(screen) || has_short_lists(area, model);
+        charts::has_full_width_charts(screen) || preview::needs_whole_width(screen) || has_short_lists(area, model);
     if area.width < WIDEST || keeps_whole_width {
         return (area, None);
     }

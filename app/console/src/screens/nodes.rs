@@ -7,7 +7,9 @@ use wardroom_view::{Backend, Capabilities, format, keys, members, time};
 
 use super::charts::diagram::{ChainBox, draw_chain};
 use super::parts::details;
-use super::parts::layout::{BLANK_LINE, COLUMN_GAP, Height, TITLE_HEIGHT, from_line, stack, table_height, width_from};
+use super::parts::layout::{
+    BLANK_LINE, COLUMN_GAP, Height, TITLE_HEIGHT, from_line, split_by_heights, table_height, width_from,
+};
 use super::parts::list;
 use super::parts::page::{draw_page_title, draw_removed_notice};
 use super::{Canvas, tasks};
@@ -88,9 +90,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         return;
     }
 
-    let files_height = Height::new(table_height(4), list::height_within(model, ListId::NodeFiles, area));
-    let tasks_height = Height::new(table_height(2), list::full_height(model, ListId::NodeTasks));
-    let [files_area, tasks_area] = stack(area, [files_height, tasks_height]);
+    let files_height = Height::between(table_height(4), list::height_within(model, ListId::NodeFiles, area));
+    let tasks_height = Height::between(table_height(2), list::full_height(model, ListId::NodeTasks));
+    let [files_area, tasks_area] = split_by_heights(area, [files_height, tasks_height]);
     list::draw(canvas, files_area, model, ListId::NodeFiles, "Secrets in memory", Text::default());
     list::draw(canvas, tasks_area, model, ListId::NodeTasks, "Tasks", Text::default());
     tasks::draw_activity(canvas, from_line(area, tasks_area.bottom() + BLANK_LINE), model, id);
@@ -112,9 +114,9 @@ pub fn draw_join(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let area = draw_page_title(canvas, area, "Nodes", "Join", Text::default());
     let has_diagram = area.height >= STEPS_HEIGHT + DIAGRAM_HEIGHT + MIN_JOIN_LISTS_HEIGHT;
     let instructions_height = if has_diagram { STEPS_HEIGHT + DIAGRAM_HEIGHT } else { STEPS_HEIGHT };
-    let joined_height = Height::new(TITLE_HEIGHT + 1, list::full_height(model, ListId::Joined));
+    let joined_height = Height::between(TITLE_HEIGHT + 1, list::full_height(model, ListId::Joined));
     let [instructions_area, tokens_area, joined_area] =
-        stack(area, [Height::exact(instructions_height), Height::exact(TOKENS_HEIGHT), joined_height]);
+        split_by_heights(area, [Height::exact(instructions_height), Height::exact(TOKENS_HEIGHT), joined_height]);
 
     let mut inner = canvas.section(instructions_area, "How to add a node", Text::default());
     if has_diagram {

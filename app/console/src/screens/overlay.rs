@@ -6,7 +6,7 @@ use wardroom_view::{Backend, Capabilities};
 
 use super::Canvas;
 use super::parts::layout::{
-    BLANK_LINE, MARGIN, below_part, content_width, draw_flowing, first_lines, line_at, scroll_offset,
+    BLANK_LINE, MARGIN, below_section, content_width, draw_flowing, first_lines, line_at, scroll_offset,
 };
 use crate::keymap::{self, Offer};
 use crate::model::overlay::{Columns, Reveal, RevealKind, RevealStage, TextPage, token_lines};
@@ -57,15 +57,16 @@ pub fn draw_menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: u
     };
     let inner = canvas.focused_section(area, title, dim("you review a plan before any change"));
     let offers = keymap::menu(model);
-    let common_offers = keymap::common_offers(model);
-    if offers.is_empty() && common_offers.is_empty() {
+    // Actions that apply to nearly every row, such as copy, are only hinted at below the menu.
+    let general_actions = keymap::common_offers(model);
+    if offers.is_empty() && general_actions.is_empty() {
         canvas.lines(inner, [dim("no actions; ? lists the keys for this screen")]);
         return;
     }
 
     let max_height = inner.height.saturating_sub(COMMON_KEYS_HEIGHT).max(1);
     let menu_height = to_u16(offers.len()).min(max_height);
-    draw_flowing(canvas, below_part(inner, menu_height), common_offers.iter().filter_map(key_hint));
+    draw_flowing(canvas, below_section(inner, menu_height), general_actions.iter().filter_map(key_hint));
 
     let menu_area = first_lines(inner, menu_height);
     if menu_area.height == 0 {
@@ -124,10 +125,10 @@ pub fn draw_reveal(canvas: &mut Canvas<'_>, area: Rect, model: &Model, reveal: &
     let text_area = Rect { x: inner.x + MARGIN, width: content_width(inner), ..inner };
 
     match &reveal.stage {
-        RevealStage::Hidden(message) => {
+        RevealStage::Hidden(why_hidden) => {
             let mut caution_area = inner;
-            if !message.is_empty() {
-                caution_area = below(canvas.paragraph(inner, message, Tone::Warning), BLANK_LINE);
+            if !why_hidden.is_empty() {
+                caution_area = below(canvas.paragraph(inner, why_hidden, Tone::Warning), BLANK_LINE);
             }
             canvas.paragraph(caution_area, caution(reveal), Tone::Plain);
         }
@@ -144,6 +145,7 @@ pub fn draw_reveal(canvas: &mut Canvas<'_>, area: Rect, model: &Model, reveal: &
     }
 }
 
+/// The warning that is shown before the user asks to reveal a token or an unlock key.
 fn caution(reveal: &Reveal) -> &'static str {
     match reveal.kind {
         RevealKind::Token(_) => "Anyone with this token can add nodes. It is shown for 30 seconds.",

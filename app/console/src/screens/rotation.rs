@@ -9,10 +9,10 @@ use wardroom_api::{ClusterView, Labeled};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::{Capabilities, copies, format, history, rotations, secrets, time};
 
-use super::charts::diagram::draw_fan;
+use super::charts::diagram::draw_flat_tree;
 use super::parts::layout::{
-    BLANK_LINE, HEADINGS_HEIGHT, Height, MARGIN, TITLE_HEIGHT, blank_line_if, content_width, stack, table_height,
-    wrap_width,
+    BLANK_LINE, HEADINGS_HEIGHT, Height, MARGIN, TITLE_HEIGHT, blank_line_if, content_width, split_by_heights,
+    table_height, wrap_width,
 };
 use super::parts::page::{draw_page_title, draw_removed_notice};
 use super::parts::strips::{self, StripStyle, Strips, Urgency};
@@ -67,14 +67,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let outcome_height = to_u16(wrap(&outcome.text, wrap_width(area)).len()).min(MAX_OUTCOME_HEIGHT);
     let services_height = if rotation.services.is_empty() { 0 } else { table_height(rotation.services.len()) };
     let swarm_rows = swarm_rows(model, rotation);
-    let [progress_area, tasks_area, services_area, swarm_area, output_area] = stack(
+    let [progress_area, tasks_area, services_area, swarm_area, output_area] = split_by_heights(
         area,
         [
             Height::exact(TITLE_HEIGHT + PROGRESS_BAR_HEIGHT + outcome_height),
-            Height::new(table_height(3), tasks_height),
-            Height::new(table_height(2), services_height),
+            Height::between(table_height(3), tasks_height),
+            Height::between(table_height(2), services_height),
             swarm::height(&swarm_rows),
-            Height::new(TITLE_HEIGHT + 3, logs::failure_output_height(model)),
+            Height::between(TITLE_HEIGHT + 3, logs::failure_output_height(model)),
         ],
     );
 
@@ -111,7 +111,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation
     let inner = canvas.section(area, title(rotation), title_note(model, rotation));
     let root = strong(display_name(&rotation.secret_name));
     let branches = rotation.services.iter().map(|service| service_branch(model, rotation, service));
-    let free_area = draw_fan(canvas, inner, root, rotation.services.len(), branches);
+    let free_area = draw_flat_tree(canvas, inner, root, rotation.services.len(), branches);
 
     let Outcome { text, tone } = outcome(model, rotation);
     let free_area = canvas.paragraph(free_area, text, tone);
@@ -235,11 +235,13 @@ pub fn progress_bar(model: &Model, rotation: &Rotation, width: u16) -> Text {
     bar(updated as u64, total as u64, bar_width, bar_tone) + plain(caption)
 }
 
-/// The state of one service in the rotation.
+/// Describes how far one service has got in moving its tasks from version `from` to version `to`. During a rollback,
+/// `to` is the older version.
 pub fn service_state(model: &Model, rotation: &Rotation, service: &RotationProgress) -> Text {
     let Versions { to, from } = effective_versions(rotation);
     let TaskCount { updated, total } = count_tasks(model, rotation, Some(&service.service_id));
     let is_rollback = to < from;
+    // A task has settled once it has run with the new version, without failing, for its service's monitor time.
     let has_passed_monitor_time = service.settled >= service.tasks;
     let mut active_tasks = model.cluster.tasks_of_service(&service.service_id).filter(|task| format::is_active(task));
 
@@ -272,6 +274,7 @@ pub struct Outcome {
 
 /// Returns the sentence to show below a rotation's progress bar, and its colour.
 pub fn outcome(model: &Model, rotation: &Rotation) -> Outcome {
+    // Unless the rotation has failed, `failure_cause` returns its whole status message, which may be empty.
     let message = format::with_hostnames(&model.cluster, rotations::failure_cause(rotation));
     match rotation.phase() {
         RotationPhase::Failed | RotationPhase::RollingBack | RotationPhase::RolledBack => {
@@ -318,7 +321,8 @@ fn worker_name(model: &Model, task_id: &str) -> String {
     }
 }
 
-/// Draws a line for each worker, with a symbol for each of its tasks.
+/// Draws a line for each worker, with a symbol for each of its tasks. A note on one task ends the line: the selected
+/// task, or else the most urgent one.
 fn draw_task_strips(
     canvas: &mut Canvas<'_>,
     area: Rect,

@@ -10,7 +10,8 @@ use wardroom_view::{credentials, format, rotations, secrets, time};
 
 use super::charts::axis;
 use super::parts::layout::{
-    BLANK_LINE, Height, TITLE_HEIGHT, blank_line_if, draw_flowing, first_lines, split_columns, stack, table_height,
+    BLANK_LINE, Height, TITLE_HEIGHT, blank_line_if, draw_flowing, first_lines, split_by_heights, split_columns,
+    table_height,
 };
 use super::parts::list;
 use super::parts::page::{draw_page_title, draw_removed_notice, is_spacious_page};
@@ -57,19 +58,21 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 
     let is_spacious = is_spacious_page(area);
     let rotation = recent_rotation(model, secret);
+    // Count the copies that no worker will erase. Suspect machines, such as former managers, may have the value
+    // although no file record says so.
     let copy_count = model.cluster.unconfirmed_copies.owned_by(id).count()
         + Copies::find_for_all_versions(&model.cluster, secret).suspect_machines.len();
     let versions_height = list::full_height(model, ListId::Versions);
     let rotation_height = rotation.map(|rotation| rotation_height(rotation, is_spacious)).unwrap_or_default();
     let copies_height = if copy_count == 0 { 0 } else { table_height(copy_count.min(MAX_COPIES)) };
-    let [versions_area, readers_area, rotation_area, copies_area, mut history_area] = stack(
+    let [versions_area, readers_area, rotation_area, copies_area, mut history_area] = split_by_heights(
         area,
         [
-            Height::new(TITLE_HEIGHT + 1, versions_height),
-            Height::new(table_height(2), list::full_height(model, ListId::Readers)),
+            Height::between(TITLE_HEIGHT + 1, versions_height),
+            Height::between(table_height(2), list::full_height(model, ListId::Readers)),
             Height::exact(rotation_height),
-            Height::new(table_height(1), copies_height),
-            Height::new(0, if is_spacious { HISTORY_HEIGHT } else { 0 }),
+            Height::between(table_height(1), copies_height),
+            Height::between(0, if is_spacious { HISTORY_HEIGHT } else { 0 }),
         ],
     );
 
@@ -109,6 +112,8 @@ fn draw_readers_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret:
     list::draw(canvas, area, model, ListId::Readers, "Who reads it", note);
 }
 
+/// Lists the copies of the secret whose erasure no worker will confirm. To write them off means that an admin decides
+/// to stop waiting for a confirmation.
 fn draw_unconfirmed_copies(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret, copy_count: u16) {
     let can_write_off = unconfirmed_copies::needs_write_off(&model.cluster, secret);
     let hint = if can_write_off { "; press . (dot) to write them off" } else { "" };
@@ -163,7 +168,8 @@ fn draw_history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, s
     list::draw_static_filling(canvas, people_area, "People with access", note, &table);
 }
 
-/// The text after the secret's name: first its warnings, then its properties.
+/// The text after the secret's name: first its warnings, then its properties. It warns if the database accounts or keys
+/// of old versions are not disabled yet, or if the next value could not be created.
 fn summary(model: &Model, secret: &Secret) -> Text {
     let mut summary = dim(properties(model, secret).join(", "));
 
@@ -289,8 +295,8 @@ fn draw_rotation(canvas: &mut Canvas<'_>, area: Rect, model: &Model, rotation: &
     }
 }
 
-/// Says whether the version that a rotation replaces is erased. `None` if there is no such version, if the rotation is
-/// not meant to erase it, or if the rotation has ended without erasing it although it is not pinned.
+/// Says whether the version that a rotation replaces has been erased, or stays because a grant pins it. `None` if the
+/// rotation was not meant to erase a version, or has ended and left an unpinned one stored.
 fn old_version_state(model: &Model, rotation: &Rotation) -> Option<Text> {
     let old_version = rotation.from;
     let is_first_value = old_version == 0;
@@ -306,6 +312,7 @@ fn old_version_state(model: &Model, rotation: &Rotation) -> Option<Text> {
     }
 
     let erasure = ErasureStatus::after_rotation(&model.cluster, rotation);
+    // A location is lost if no machine is left that could confirm the erasure of its copy.
     Some(if !erasure.lost_locations.is_empty() {
         bad(format!("{} v{old_version} is not erased everywhere", symbol::BAD))
     } else if !erasure.is_complete() {

@@ -7,8 +7,8 @@ use wardroom_view::{copies, format, service_status, time};
 
 use super::charts::axis;
 use super::parts::layout::{
-    BLANK_LINE, Height, TABLE_HEADER_HEIGHT, TITLE_HEIGHT, below_part, first_lines, free_space, from_line,
-    split_columns, stack, table_height, wrap_width,
+    BLANK_LINE, Height, TABLE_HEADER_HEIGHT, TITLE_HEIGHT, below_section, first_lines, free_space, from_line,
+    split_by_heights, split_columns, table_height, wrap_width,
 };
 use super::parts::list;
 use super::parts::page::{draw_page_title, draw_removed_notice};
@@ -81,7 +81,7 @@ fn draw_wide_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service
     let output_area = first_lines(right, logs::failure_output_height(model));
     logs::draw_failure_output(canvas, output_area, model);
     let name = format::service_name(service);
-    let records_area = below_part(right, output_area.height);
+    let records_area = below_section(right, output_area.height);
     tasks::draw_latest_records(canvas, records_area, model, "Latest", |record| is_about_service(record, name));
 }
 
@@ -132,12 +132,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let area = draw_failure(canvas, area, model, service);
 
     let swarm_rows = swarm_rows(model, service);
-    let [tasks_area, output_area, secrets_area, swarm_area] = stack(
+    let [tasks_area, output_area, secrets_area, swarm_area] = split_by_heights(
         area,
         [
-            Height::new(table_height(3), list::full_height(model, ListId::ServiceTasks)),
-            Height::new(TITLE_HEIGHT + 4, logs::failure_output_height(model)),
-            Height::new(table_height(2), list::full_height(model, ListId::ServiceGrants)),
+            Height::between(table_height(3), list::full_height(model, ListId::ServiceTasks)),
+            Height::between(TITLE_HEIGHT + 4, logs::failure_output_height(model)),
+            Height::between(table_height(2), list::full_height(model, ListId::ServiceGrants)),
             swarm::height(&swarm_rows),
         ],
     );
@@ -158,6 +158,7 @@ fn swarm_rows(model: &Model, service: &Service) -> Vec<Vec<Text>> {
         return Vec::new();
     }
     let all_users = copies::swarm::users(model.cluster.unconfirmed_copies.values());
+    // `copy.service` names the sync service that has put the copy into the Swarm.
     let users = all_users.filter(|user| user.copy.service == format::service_name(service));
     lists::services::swarm::rows(&model.cluster, users)
 }
@@ -169,9 +170,10 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service:
     let output_height = logs::failure_output_height(model);
     logs::draw_failure_output(canvas, first_lines(area, output_height), model);
     let secrets = grants_table(model, &service.id);
-    let area = list::draw_static(canvas, below_part(area, output_height), "Secrets", Text::default(), &secrets);
+    let area = list::draw_static(canvas, below_section(area, output_height), "Secrets", Text::default(), &secrets);
     draw_settings(canvas, area, model, service);
 
+    // Only the rows of stopped tasks are foldable, so the first other row is the first active task.
     let free_area = free_space(canvas, area);
     if free_area.height > TITLE_HEIGHT
         && let Some(row) = tasks.rows().into_iter().find(|row| !row.is_foldable)

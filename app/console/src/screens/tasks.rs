@@ -6,8 +6,10 @@ use wardroom_spec::config_name::display_name;
 use wardroom_view::{format, time};
 
 use super::charts::axis;
-use super::charts::diagram::draw_fan;
-use super::parts::layout::{BLANK_LINE, Height, TITLE_HEIGHT, below_part, first_lines, stack, table_height};
+use super::charts::diagram::draw_flat_tree;
+use super::parts::layout::{
+    BLANK_LINE, Height, TITLE_HEIGHT, below_section, first_lines, split_by_heights, table_height,
+};
 use super::parts::list;
 use super::{Canvas, logs};
 use crate::model::activity::Event;
@@ -26,8 +28,10 @@ const MIN_ACTIVITY_HEIGHT: u16 = TITLE_HEIGHT + 2;
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let rotations_height = list::full_height(model, ListId::Rotations).min(area.height / 2);
     let tasks_height = list::full_height(model, ListId::Tasks);
-    let [rotations_area, tasks_area] =
-        stack(area, [Height::new(table_height(2), rotations_height), Height::new(table_height(3), tasks_height)]);
+    let [rotations_area, tasks_area] = split_by_heights(
+        area,
+        [Height::between(table_height(2), rotations_height), Height::between(table_height(3), tasks_height)],
+    );
     list::draw(canvas, rotations_area, model, ListId::Rotations, "Rotations", Text::default());
 
     let legend = if model.cluster.tasks.is_empty() {
@@ -60,7 +64,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &T
         return below(free_area, 1 + BLANK_LINE);
     }
     let files = task.files.iter().map(|file| file_cells(model, task, file));
-    below(draw_fan(canvas, free_area, worker, task.files.len(), files), BLANK_LINE)
+    below(draw_flat_tree(canvas, free_area, worker, task.files.len(), files), BLANK_LINE)
 }
 
 fn file_cells(model: &Model, task: &Task, file: &SecretFile) -> Vec<Text> {
@@ -78,7 +82,7 @@ fn file_cells(model: &Model, task: &Task, file: &SecretFile) -> Vec<Text> {
 pub fn draw_recent(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service_id: &str) {
     let output_area = first_lines(area, logs::failure_output_height(model));
     logs::draw_failure_output(canvas, output_area, model);
-    draw_activity(canvas, below_part(area, output_area.height), model, service_id);
+    draw_activity(canvas, below_section(area, output_area.height), model, service_id);
 }
 
 /// Draws a section with the newest audit records for which `is_relevant` returns true.

@@ -10,7 +10,7 @@ use wardroom_view::{copies, format};
 use super::Canvas;
 use super::logs;
 use super::parts::layout::{
-    BLANK_LINE, Height, MARGIN, TITLE_HEIGHT, content_width, first_lines, from_line, stack, wrap_width,
+    BLANK_LINE, Height, MARGIN, TITLE_HEIGHT, content_width, first_lines, from_line, split_by_heights, wrap_width,
 };
 use super::parts::list;
 use super::parts::page::draw_page_title;
@@ -28,6 +28,7 @@ const MIN_PART_HEIGHT: u16 = 5;
 /// drawn once less space is left.
 const MIN_EXPLANATION_HEIGHT: u16 = TITLE_HEIGHT + 2;
 
+/// Draws the Why screen. Each row is a chain: the steps by which one secret gets from its grant to one task.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let chains = chains(model);
     let (Some(first_chain), Some(list)) = (chains.first(), model.list(ListId::Why)) else {
@@ -40,8 +41,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let max_list_height = (area.height / 2).max(area.height.saturating_sub(EXPLANATION_HEIGHT));
     let list_height = list::full_height(model, ListId::Why).min(max_list_height).max(MIN_PART_HEIGHT);
     let explanations_height = area.height.saturating_sub(list_height + BLANK_LINE);
-    let [list_area, mut free_area] =
-        stack(area, [Height::new(MIN_PART_HEIGHT, list_height), Height::new(MIN_PART_HEIGHT, explanations_height)]);
+    let [list_area, mut free_area] = split_by_heights(
+        area,
+        [Height::between(MIN_PART_HEIGHT, list_height), Height::between(MIN_PART_HEIGHT, explanations_height)],
+    );
     list::draw(canvas, list_area, model, ListId::Why, "From the grant to the program", chains_summary(&chains));
 
     // Explain the selected row first, and then as many other rows with a problem as fit.
@@ -57,7 +60,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     logs::draw_failure_output(canvas, first_lines(free_area, logs::failure_output_height(model)), model);
 }
 
-/// Returns the title of the Why screen. It names what all rows have in common: their service, their secret, or both.
+/// Returns the title of the Why screen. Each chain is one row, which traces a secret to a service's task. The title
+/// names what all rows have in common: their service, their secret, or both.
 fn page_title(first: &Chain<'_>, chains: &[Chain<'_>]) -> String {
     if chains.iter().any(|chain| chain.service != first.service) {
         format!("services that read {}", first.secret)
@@ -123,6 +127,7 @@ fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>, is_s
     below(free_area, BLANK_LINE)
 }
 
+/// Returns the heading that says at which step (`problem`) a secret is stuck on its way (`chain`) to a task.
 fn problem_title(chain: &Chain<'_>, problem: &Link) -> String {
     if matches!(problem.result, StepResult::Waiting) {
         format!("{} is waiting at the {} step", chain.name, problem.step.name())
@@ -136,7 +141,7 @@ fn problem_title(chain: &Chain<'_>, problem: &Link) -> String {
     }
 }
 
-/// Draws a line for each step of a chain that has no problem. Returns the area below.
+/// Draws a line for each step by which a secret has got from its grant to a task. Returns the area below.
 fn draw_complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>) -> Rect {
     let steps = chain.links.iter().map(|link| (link.step.name(), complete_step_text(chain, link)));
     let lines = Details::new("", steps.collect()).lines(wrap_width(area));
@@ -145,7 +150,8 @@ fn draw_complete_steps(canvas: &mut Canvas<'_>, area: Rect, chain: &Chain<'_>) -
     below(area, used_height)
 }
 
-/// Describes a delivery step that has no problem, after a symbol that shows whether wardroom could verify it.
+/// Describes `link`, one step of a secret's way (`chain`) from its grant to a task, if that step has no problem. The
+/// symbol in front shows whether wardroom could verify the step.
 fn complete_step_text(chain: &Chain<'_>, link: &Link) -> Text {
     let marker = if chain.is_unverified(link) {
         accent(symbol::UNVERIFIED)

@@ -45,7 +45,7 @@ impl<'a, G> Canvas<'a, G> {
 
     /// Runs `draw` with dimming turned off. This is for information that is up to date even when the rest of the screen
     /// is not.
-    pub fn unfaded(&mut self, draw: impl FnOnce(&mut Self)) {
+    pub fn without_dimming(&mut self, draw: impl FnOnce(&mut Self)) {
         let was_faded = std::mem::take(&mut self.is_faded);
         draw(self);
         self.is_faded = was_faded;

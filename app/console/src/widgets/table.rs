@@ -22,9 +22,9 @@ const MIN_GAP: u16 = 1;
 /// The maximum number of columns by which a gap is widened if a line that links two cells is drawn in it.
 const MAX_EXTRA_GAP_FOR_LINKS: u16 = 6;
 /// When a table is too wide, its last column may be cut down to this width before any column is dropped.
-const LAST_COLUMN_MIN: u16 = 12;
+const MIN_CUT_WIDTH: u16 = 12;
 /// When a table is too wide, columns that are wider than this may be cut down to it before any column is dropped.
-const WIDE_COLUMN_MIN: u16 = 32;
+const MIN_WIDE_COLUMN_CUT_WIDTH: u16 = 32;
 
 #[derive(Clone, Debug)]
 pub struct Column {
@@ -83,11 +83,11 @@ pub struct Options<'a> {
     /// not jump around while the user scrolls.
     pub previous_widths: &'a [u16],
     /// The number of columns that are scrolled out of view. The first column never scrolls.
-    pub skip: usize,
+    pub scrolled_columns: usize,
     /// Titles of the columns that the user has hidden.
     pub hidden: &'a [String],
     /// Whether to draw a horizontal line from each cell to the next, so that a row reads as a sequence of steps.
-    pub is_linked: bool,
+    pub connects_cells: bool,
 }
 
 /// Where the columns of a table were drawn.
@@ -140,13 +140,13 @@ fn cut_to_fit(columns: &[Column], widths: &[u16], gap: u16, space: u16) -> Optio
         if excess == 0 {
             return Some(widths);
         }
-        if can_cut_last && widths[last] > LAST_COLUMN_MIN {
-            widths[last] = widths[last].saturating_sub(excess).max(LAST_COLUMN_MIN);
+        if can_cut_last && widths[last] > MIN_CUT_WIDTH {
+            widths[last] = widths[last].saturating_sub(excess).max(MIN_CUT_WIDTH);
         } else {
             let widest = (0..widths.len())
-                .filter(|index| widths[*index] > WIDE_COLUMN_MIN && !columns[*index].is_time_line)
+                .filter(|index| widths[*index] > MIN_WIDE_COLUMN_CUT_WIDTH && !columns[*index].is_time_line)
                 .max_by_key(|index| widths[*index])?;
-            widths[widest] = widths[widest].saturating_sub(excess).max(WIDE_COLUMN_MIN);
+            widths[widest] = widths[widest].saturating_sub(excess).max(MIN_WIDE_COLUMN_CUT_WIDTH);
         }
     }
 }
@@ -185,18 +185,18 @@ fn fit(columns: &[Column], desired_widths: &[u16], space: u16) -> Spacing {
     Spacing { widths, gap: MIN_GAP }
 }
 
-/// Fits a table that the user has scrolled sideways by `skip` columns. It shows the first column, and then as many of
-/// the columns after the skipped ones as fit into `space`.
-fn fit_scrolled(desired_widths: &[u16], skip: usize, space: u16) -> Spacing {
+/// Fits a table that the user has scrolled sideways by `scrolled_columns`. It shows the first column, and then as many
+/// of the columns after the skipped ones as fit into `space`.
+fn fit_scrolled(desired_widths: &[u16], scrolled_columns: usize, space: u16) -> Spacing {
     let gap = NARROW_GAP;
     let mut widths = desired_widths.to_vec();
-    for skipped_width in widths.iter_mut().filter(|width| **width > 0).skip(1).take(skip) {
+    for skipped_width in widths.iter_mut().filter(|width| **width > 0).skip(1).take(scrolled_columns) {
         *skipped_width = 0;
     }
 
     let mut remaining_space = space;
     for width in widths.iter_mut().filter(|width| **width > 0) {
-        let min_width = (*width).min(LAST_COLUMN_MIN);
+        let min_width = (*width).min(MIN_CUT_WIDTH);
         if remaining_space < min_width {
             // Drop this column and all that follow it.
             *width = 0;
@@ -232,13 +232,13 @@ pub fn draw_with<G>(
     }
 
     let space = area.width.saturating_sub(2 * MARGIN);
-    let is_scrolled = options.skip > 0;
+    let is_scrolled = options.scrolled_columns > 0;
     let mut spacing = if is_scrolled {
-        fit_scrolled(&desired_widths, options.skip, space)
+        fit_scrolled(&desired_widths, options.scrolled_columns, space)
     } else {
         fit(columns, &desired_widths, space)
     };
-    if options.is_linked {
+    if options.connects_cells {
         // Widen the gaps with the spare space, because the connecting lines are drawn there.
         let visible_count = to_u16(spacing.widths.iter().filter(|width| **width > 0).count()).max(1);
         let spare_per_column = space.saturating_sub(total_width(&spacing.widths, spacing.gap)) / visible_count;
@@ -256,7 +256,7 @@ pub fn draw_with<G>(
         common_prefix_lengths,
         x: area.x + MARGIN,
         space,
-        is_linked: options.is_linked,
+        connects_cells: options.connects_cells,
     };
 
     let mut lines = area.y..area.bottom();
@@ -289,7 +289,7 @@ fn measure_columns(columns: &[Column], rows: &[Vec<Text>], options: Options<'_>)
         if has_content {
             // The column may contain only cells that were not measured above. A width of 0 would hide them.
             needed_width = needed_width.max(1);
-        } else if !rows.is_empty() && !options.is_linked {
+        } else if !rows.is_empty() && !options.connects_cells {
             // An empty column is left out. The exception is a table whose cells are linked by lines: each of its
             // columns is a step, and an empty one shows that no row has reached that step.
             needed_width = 0;
@@ -337,7 +337,7 @@ struct FittedTable<'a> {
     x: u16,
     /// The width that is available to the table.
     space: u16,
-    is_linked: bool,
+    connects_cells: bool,
 }
 
 impl FittedTable<'_> {
@@ -361,8 +361,8 @@ impl FittedTable<'_> {
                 canvas.text_right_aligned((x, y), width, cell.clone());
             } else {
                 let text_end = canvas.text((x, y), width, self.fit_cell(index, cell, usize::from(width)));
-                // In a linked table, lines connect the cells of a row, except for the first, which names the row.
-                let links_to_next_cell = self.is_linked && kind == RowKind::Data && index > 0 && !is_last_cell;
+                // The first cell names the row, so no connecting line starts at it.
+                let links_to_next_cell = self.connects_cells && kind == RowKind::Data && index > 0 && !is_last_cell;
                 if links_to_next_cell {
                     let rule_columns = text_end.saturating_add(MARGIN)..next_x.saturating_sub(MARGIN);
                     let rule = symbol::RULE.to_string().repeat(rule_columns.len());

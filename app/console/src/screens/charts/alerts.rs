@@ -55,8 +55,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else if free_area.height >= MIN_DELIVERIES_HEIGHT {
         draw_deliveries(canvas, free_area, model, monitoring);
         free_area = free_space(canvas, area);
-        // Show the selected receiver's details only if it has a problem. Otherwise they would just repeat its row.
         let selected_receiver = selection::current(model).receiver;
+        // Show the selected receiver's details only if it is failing or messages to it were dropped. Otherwise they
+        // would just repeat its row.
         let is_healthy = selected_receiver.is_some_and(|receiver| receiver.error.is_empty() && receiver.dropped == 0);
         if !is_healthy && let Some(row_details) = selection::details(model) {
             free_area = details::draw(canvas, free_area, &row_details);
@@ -64,7 +65,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         free_area = draw_sent_messages(canvas, free_area, model, monitoring);
         free_area = draw_current_findings(canvas, free_area, model);
     }
-    draw_check_goals(canvas, free_area, model);
+    draw_what_is_checked(canvas, free_area, model);
 }
 
 /// Draws the path of an alert from the checks through the leader to the receivers. Returns the area below.
@@ -147,7 +148,7 @@ fn draw_receiver_kinds(canvas: &mut Canvas<'_>, area: Rect) -> Rect {
 }
 
 /// Lists what each check verifies, in as many columns and lines as fit.
-fn draw_check_goals(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+fn draw_what_is_checked(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if area.height < MIN_GOALS_HEIGHT {
         return;
     }

@@ -72,7 +72,7 @@ fn arrow() -> Text {
 ///
 /// `total` is the number of rows that exist. If not all of them are drawn, the last branch says how many more there
 /// are. Returns the area below the tree.
-pub fn draw_fan(
+pub fn draw_flat_tree(
     canvas: &mut Canvas<'_>,
     area: Rect,
     root: Text,
@@ -94,7 +94,7 @@ pub fn draw_fan(
     let root_end = canvas.text((area.x + MARGIN, area.y), area.width / 3, root);
     let branch_x = root_end + MARGIN;
     for (index, y) in (area.y..).take(rows.len()).enumerate() {
-        canvas.text((branch_x, y), BRANCH_WIDTH + MARGIN, line(fan_branch(index, rows.len())));
+        canvas.text((branch_x, y), BRANCH_WIDTH + MARGIN, line(tree_branch(index, rows.len())));
     }
 
     // The first two columns are always drawn. If space is short, the others are dropped from the right.
@@ -106,7 +106,7 @@ pub fn draw_fan(
 }
 
 /// Returns the tree lines to draw in front of row `index`, in a tree with `row_count` rows.
-fn fan_branch(index: usize, row_count: usize) -> String {
+fn tree_branch(index: usize, row_count: usize) -> String {
     let rule = symbol::RULE;
     if row_count == 1 {
         format!("{rule}{rule}{rule}")

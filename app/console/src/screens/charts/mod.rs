@@ -21,7 +21,7 @@ use crate::rows::lists::secrets::prefixes;
 use crate::rows::{Selection, selection};
 
 /// Whether the charts of a screen use its whole width, so that the preview of the selected row goes below them.
-pub fn takes_whole_width(screen: &ScreenId) -> bool {
+pub fn has_full_width_charts(screen: &ScreenId) -> bool {
     matches!(
         screen,
         ScreenId::Alerts

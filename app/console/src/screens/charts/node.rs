@@ -256,6 +256,7 @@ fn quorum_without(model: &Model, node: &Node) -> Text {
     let view = &model.cluster;
     let Quorum { voters, reachable, stalled, .. } = Quorum::of(view);
     let is_reachable = view.managers.contains_key(&node.id) && !view.unreachable_managers.contains_key(&node.id);
+    // A stalled manager is reachable, but has stopped accepting log entries. A learner does not vote.
     let is_stalled = view.leader().is_some_and(|leader| leader.stalled.contains(&node.id));
     let is_working_voter = is_reachable && !is_stalled && !is_learner(view, node);
 

@@ -7,7 +7,7 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::Secret;
 use wardroom_view::{copies, format, history, time};
 
-use super::diagram::draw_fan;
+use super::diagram::draw_flat_tree;
 use crate::model::screen_cache::{Environments, Presence};
 use crate::model::size::{WIDEST, lists_width};
 use crate::model::{List, ListId, Model};
@@ -39,8 +39,8 @@ const SCROLL_HINT_WIDTH: u16 = 10;
 /// The lines above the explanation on a screen without environments: the title, a message and a blank line.
 const EMPTY_LIST_HEIGHT: u16 = 3;
 /// The index of the reference environment, and of the first environment whose column can scroll sideways.
-const REFERENCE: usize = 0;
-const FIRST_SCROLLING: usize = 1;
+const REFERENCE_ENVIRONMENT: usize = 0;
+const FIRST_SCROLLING_ENVIRONMENT: usize = 1;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let environments = &model.screen_cache.environments;
@@ -96,7 +96,8 @@ fn summary(model: &Model, list: &List) -> Text {
 }
 
 /// Says how many variables are missing from some environment, and how many values are reused across environments. If
-/// there are neither, it counts the variables that the reference environment lacks.
+/// there are neither, it counts the variables that are not in the reference environment, the one with which the others
+/// are compared.
 fn differences_note(environments: &Environments) -> Text {
     let missing = bad(format!("{} missing", format::number(environments.missing)));
     let shared = warning(format::count(environments.shared.len(), "shared value"));
@@ -118,6 +119,8 @@ fn differences_note(environments: &Environments) -> Text {
     }
 }
 
+/// Explains the symbols of the grid. A variable is missing if it is revoked or if the reference environment, with which
+/// the others are compared, has it. Otherwise it is just not set.
 fn legend() -> [Text; 4] {
     [
         presence_symbol(Presence::Set) + dim(" set"),
@@ -196,7 +199,8 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
     canvas.geometry.viewport(ListId::Variables, list).columns.headings = columns;
 }
 
-/// Centres the name of each environment above its column. The reference and the selected environment are bold.
+/// Centres the name of each environment above its column. Two are bold: the selected environment, and the reference
+/// environment, with which the others are compared.
 fn draw_environment_headings(
     canvas: &mut Canvas<'_>,
     y: u16,
@@ -207,7 +211,8 @@ fn draw_environment_headings(
     for column in columns {
         let index = environment_index(column);
         let name = &environments.names[index];
-        let title = if index == REFERENCE || index == selected_environment { strong(name) } else { heading(name) };
+        let title =
+            if index == REFERENCE_ENVIRONMENT || index == selected_environment { strong(name) } else { heading(name) };
         let indent = to_u16(column.x.len().saturating_sub(title.width())) / 2;
         canvas.text((column.x.start + indent, y), to_u16(column.x.len()), title);
     }
@@ -231,16 +236,16 @@ fn scroll_columns(
     }
 
     let bounds = bounds.start..bounds.end.saturating_sub(SCROLL_HINT_WIDTH);
-    let previous_first = match list.viewport.columns.headings.get(FIRST_SCROLLING) {
+    let previous_first = match list.viewport.columns.headings.get(FIRST_SCROLLING_ENVIRONMENT) {
         Some(first_scrolling_column) => environment_index(first_scrolling_column),
-        None => FIRST_SCROLLING,
+        None => FIRST_SCROLLING_ENVIRONMENT,
     };
     // Start at the previous scroll position, or at the selection if that is further left. Then scroll to the right, one
     // environment at a time, until the selected one fits.
-    let max_first = selected.max(FIRST_SCROLLING);
-    let min_first = previous_first.clamp(FIRST_SCROLLING, max_first);
+    let max_first = selected.max(FIRST_SCROLLING_ENVIRONMENT);
+    let min_first = previous_first.clamp(FIRST_SCROLLING_ENVIRONMENT, max_first);
     for first in min_first..=max_first {
-        let indexes = enabled.iter().copied().filter(|index| *index == REFERENCE || *index >= first);
+        let indexes = enabled.iter().copied().filter(|index| *index == REFERENCE_ENVIRONMENT || *index >= first);
         let columns = place_columns(environments, indexes, bounds.clone());
         if columns.iter().any(|column| environment_index(column) == selected) {
             return columns;
@@ -371,7 +376,7 @@ fn draw_all_environments(
     let max_size = current_versions.map(|version| version.size).max().unwrap_or(0);
     let branches = names.iter().zip(secrets).map(|(name, secret)| environment_cells(model, name, *secret, max_size));
     let inner = canvas.section(area, "In each environment", Text::default());
-    draw_fan(canvas, inner, strong(variable), names.len(), branches)
+    draw_flat_tree(canvas, inner, strong(variable), names.len(), branches)
 }
 
 /// Builds the row for a variable in one environment: the environment's name, a row of dots whose length reflects the

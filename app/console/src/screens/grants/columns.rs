@@ -20,10 +20,10 @@ use crate::widgets::{SafeText, Text, dim, line, strong, styled, to_u16};
 
 /// The distances from one column to the next that are tried, in this order, until every service's name fits above its
 /// column. The names are staggered over several lines, and need fewer lines if the columns are further apart.
-const NAMED_PITCHES: [u16; 4] = [4, 6, 8, 12];
-const MAX_NAMED_LEVELS: u16 = 8;
+const COLUMN_DISTANCES: [u16; 4] = [4, 6, 8, 12];
+const MAX_NAME_LINES: u16 = 8;
 /// The distance between columns that are grouped by stack.
-const STACKED_PITCH: usize = 2;
+const GROUPED_COLUMN_DISTANCE: usize = 2;
 /// The additional distance between two stacks.
 const STACK_GAP: usize = 1;
 /// The width that is kept free on the right to count the services that are scrolled out of view.
@@ -45,7 +45,7 @@ pub struct Columns<'a> {
     /// The index of the selected service in `visible`.
     selected: Option<usize>,
     /// The number of screen lines over which the service names above the columns are staggered.
-    levels: u16,
+    name_lines: u16,
     /// The position of the service name above each column. Empty if the columns are grouped by stack, because only some
     /// of them are named then.
     all_labels: Vec<Label>,
@@ -60,41 +60,41 @@ impl<'a> Columns<'a> {
         let selected = services.iter().position(|service| list.selected.as_ref() == Some(&service.id));
         // The services are columns, so they have no screen lines that a click could select.
         canvas.geometry.viewport(ListId::Matrix, list).set_lines(Rect::default(), 0..services.len());
-        for pitch in NAMED_PITCHES {
-            if let Some(columns) = Self::with_all_names(area, left, pitch, &services, selected) {
+        for distance in COLUMN_DISTANCES {
+            if let Some(columns) = Self::with_all_names(area, left, distance, &services, selected) {
                 return columns;
             }
         }
         Self::grouped_by_stack(canvas, area, left, list, &services, selected)
     }
 
-    /// Tries to place the columns `pitch` cells apart, each with its service's name above it. Returns `None` if the
+    /// Tries to place the columns `distance` cells apart, each with its service's name above it. Returns `None` if the
     /// columns do not fit, or if a name does not fit to the right of its column.
     fn with_all_names(
         area: Rect,
         left: u16,
-        pitch: u16,
+        distance: u16,
         services: &[&'a Service],
         selected: Option<usize>,
     ) -> Option<Self> {
-        if to_u16(services.len()).saturating_mul(pitch) > area.right().saturating_sub(left) {
+        if to_u16(services.len()).saturating_mul(distance) > area.right().saturating_sub(left) {
             return None;
         }
         let mut visible = Vec::new();
         let mut names = Vec::new();
         for (column, service) in services.iter().enumerate() {
-            let x = left + to_u16(column) * pitch;
+            let x = left + to_u16(column) * distance;
             visible.push(Column { service, x });
             names.push(Name { column, x, width: to_u16(SafeText::new(format::service_name(service)).width()) });
         }
 
-        let max_levels = (area.height / 3).clamp(1, MAX_NAMED_LEVELS);
-        let all_labels = labels::place_all(names, &label_bounds(area), max_levels)?;
+        let max_name_lines = (area.height / 3).clamp(1, MAX_NAME_LINES);
+        let all_labels = labels::place_all(names, &label_bounds(area), max_name_lines)?;
         if all_labels.iter().any(|label| label.is_left_of_stem) {
             return None;
         }
-        let levels = all_labels.iter().map(|label| label.level + 1).max().unwrap_or(1);
-        Some(Self { visible, hidden_left: 0, hidden_right: 0, selected, levels, all_labels, area })
+        let name_lines = all_labels.iter().map(|label| label.level + 1).max().unwrap_or(1);
+        Some(Self { visible, hidden_left: 0, hidden_right: 0, selected, name_lines, all_labels, area })
     }
 
     /// Places narrow columns with a gap after each stack, and scrolls them sideways if they do not all fit.
@@ -111,13 +111,13 @@ impl<'a> Columns<'a> {
         let mut total_width = 0;
         let mut selected_stack_cells = 0..0;
         for stack in services.chunk_by(|a, b| stacks::stack_name(a) == stacks::stack_name(b)) {
-            let stack_cells = total_width..total_width + stack.len() * STACKED_PITCH;
+            let stack_cells = total_width..total_width + stack.len() * GROUPED_COLUMN_DISTANCE;
             let stack_indexes = offsets.len()..offsets.len() + stack.len();
             if selected.is_some_and(|index| stack_indexes.contains(&index)) {
                 selected_stack_cells = stack_cells.clone();
             }
             total_width = stack_cells.end + STACK_GAP;
-            offsets.extend(stack_cells.step_by(STACKED_PITCH));
+            offsets.extend(stack_cells.step_by(GROUPED_COLUMN_DISTANCE));
         }
         let mut view_width = usize::from(area.right().saturating_sub(left));
         if total_width > view_width {
@@ -144,7 +144,7 @@ impl<'a> Columns<'a> {
             hidden_left: first,
             hidden_right: services.len() - end,
             selected: selected.map(|index| index - first),
-            levels: stacked_levels(area),
+            name_lines: name_lines_when_grouped(area),
             all_labels: Vec::new(),
             area,
         }
@@ -169,10 +169,11 @@ impl<'a> Columns<'a> {
         const MIN_HEIGHT_FOR_STACK_NAMES: u16 = 6;
         const MIN_HEIGHT_FOR_LONGER_STEMS: u16 = 16;
 
-        // A tall area has one more line below the names: for the names of the stacks, or else to lengthen the stems.
+        // A tall area has one more line below the names: for the names of the stacks, or else to lengthen the
+        // vertical lines (stems) from the names to their columns.
         let min_height =
             if self.is_grouped_by_stack() { MIN_HEIGHT_FOR_STACK_NAMES } else { MIN_HEIGHT_FOR_LONGER_STEMS };
-        if self.area.height >= min_height { self.levels + 1 } else { self.levels }
+        if self.area.height >= min_height { self.name_lines + 1 } else { self.name_lines }
     }
 
     /// Returns the x coordinate at which the rows of the matrix end.
@@ -206,10 +207,10 @@ impl<'a> Columns<'a> {
             x: self.visible[column].x,
             width: to_u16(self.service_name(column).width()),
         });
-        let labels = labels::place_as_many_as_fit(names, &label_bounds(self.area), self.levels);
-        let stacks_y = self.area.y + self.levels;
+        let labels = labels::place_as_many_as_fit(names, &label_bounds(self.area), self.name_lines);
+        let stacks_y = self.area.y + self.name_lines;
         self.draw_labels(canvas, &labels, stacks_y);
-        let has_line_for_stacks = self.height() > self.levels;
+        let has_line_for_stacks = self.height() > self.name_lines;
         if has_line_for_stacks {
             self.draw_stack_names(canvas, stacks_y, granted_columns);
             self.draw_hidden_counts(canvas, stacks_y);
@@ -267,7 +268,7 @@ impl<'a> Columns<'a> {
             first_column = columns.end;
             let has_grant = granted_columns.range(columns).next().is_some();
 
-            let width = stack.len() * STACKED_PITCH;
+            let width = stack.len() * GROUPED_COLUMN_DISTANCE;
             let name = SafeText::new(stacks::stack_name(stack[0].service).unwrap_or("no stack")).cut(width);
             // The horizontal line starts one space after the name, and ends above the stack's last column.
             let rule_start = name.width() + 1;
@@ -297,11 +298,11 @@ impl<'a> Columns<'a> {
 
 /// Returns how many lines the service names may use when the columns are grouped by stack. That is about a sixth of the
 /// area's height.
-fn stacked_levels(area: Rect) -> u16 {
-    const MIN_HEIGHT_FOR_TWO_LEVELS: u16 = 10;
-    const MAX_LEVELS: u16 = 4;
+fn name_lines_when_grouped(area: Rect) -> u16 {
+    const MIN_HEIGHT_FOR_TWO_LINES: u16 = 10;
+    const MAX_LINES: u16 = 4;
 
-    if area.height < MIN_HEIGHT_FOR_TWO_LEVELS { 1 } else { (area.height / 6).clamp(2, MAX_LEVELS) }
+    if area.height < MIN_HEIGHT_FOR_TWO_LINES { 1 } else { (area.height / 6).clamp(2, MAX_LINES) }
 }
 
 /// Returns the range of x coordinates within which the service names above the matrix must stay.

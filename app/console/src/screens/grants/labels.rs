@@ -27,7 +27,8 @@ pub struct Label {
 }
 
 impl Label {
-    /// The horizontal range that the name and its corner occupy.
+    /// The x range that the label occupies: the name, and the corner that joins it to the vertical line (the stem) down
+    /// to its column.
     pub fn cells(self) -> Range<u16> {
         let stem = self.stem();
         let width = self.name.width + CORNER_WIDTH;
@@ -39,6 +40,8 @@ impl Label {
         self.name.x..self.name.x + 1
     }
 
+    /// Whether the label lies within the x range `bounds`. `cells` stops at x = 0, so a label that would extend beyond
+    /// the left edge of the screen comes out too short.
     fn fits(self, bounds: &Range<u16>) -> bool {
         let cells = self.cells();
         let is_cut_at_screen_edge = cells.len() != usize::from(self.name.width + CORNER_WIDTH);
@@ -46,7 +49,7 @@ impl Label {
     }
 
     /// Whether two labels would overlap, or have no free cell between them. If they are on different lines, only the
-    /// vertical line that leads down from the upper label can collide with the lower one.
+    /// stem, the vertical line from the upper label down to its column, can collide with the lower label.
     fn touches(self, other: Self) -> bool {
         let [lower, upper] = if self.level <= other.level { [self, other] } else { [other, self] };
         let obstacle = if lower.level == upper.level { upper.cells() } else { upper.stem() };

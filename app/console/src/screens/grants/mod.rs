@@ -154,7 +154,8 @@ fn summary(model: &Model, services: &List, secrets: &List) -> Text {
 fn grant_totals(model: &Model) -> String {
     let view = &model.cluster;
     let index = &model.screen_cache.grants;
-    let granted_secrets_and_configs = index.services.keys().len();
+    let services_by_granted_secret = &index.services;
+    let granted_secrets_and_configs = services_by_granted_secret.len();
     let granted_secrets = format::number(granted_secrets_and_configs - index.config_count);
     let total_secrets = format::count(view.secret_count().saturating_sub(model.secrets.config_count()), "secret");
     let configs = match index.config_count {

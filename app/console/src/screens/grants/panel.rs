@@ -44,7 +44,8 @@ fn legend_line(states: &[CellState]) -> Text {
 /// Returns a hint that consists of the key for `action`, followed by `description`. It is empty if the action is not
 /// available to the user.
 fn key_hint(model: &Model, action: Action, description: &str) -> Text {
-    let offers = keymap::offers(model, keymap::Context::List(keymap::movement_list(model)));
+    let list_with_cursor = keymap::movement_list(model);
+    let offers = keymap::offers(model, keymap::Context::List(list_with_cursor));
     if let Some(offer) = offers.iter().find(|offer| offer.binding.action == action)
         && let Some(first_key) = offer.keys.first()
     {

@@ -102,7 +102,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     canvas.tint(root_area, if has_value { Tint::Good } else { Tint::Bad });
 }
 
-/// Returns a text such as `4 services, 9 tasks, 5 people`.
+/// Returns a text such as `4 services, 9 tasks, 5 people`. Only named operators count as people, not runners, local
+/// admins or those who have lost access.
 fn reader_counts(readers: &[Reader<'_>], people: &[Person]) -> Text {
     let services: BTreeSet<&String> = readers.iter().map(|reader| &reader.service.id).collect();
     let tasks: BTreeSet<&String> = readers.iter().filter_map(|reader| Some(&reader.task?.id)).collect();
@@ -181,6 +182,8 @@ fn detailed_columns(trunk_heading: &str, widths: Widths, file_heading: &str) -> 
     ]
 }
 
+/// The columns of the tree of readers when it has one row per service and file. `trunk_heading` is the padded heading
+/// above the tree's root and vertical line, which share the first column with the service.
 fn compact_columns(trunk_heading: &str) -> Vec<Column> {
     vec![
         Column::new(format!("{trunk_heading}SERVICE")),

@@ -46,12 +46,12 @@ const MAX_VALUE_DOTS: usize = 8;
 struct Picture<'a> {
     model: &'a Model,
     /// The nested layers, from the outside in.
-    nested: Vec<Layer>,
+    nested_layers: Vec<Layer>,
     /// The disk keys of the other managers. Only one manager's disk key is among the nested boxes, and these are drawn
     /// beside or below it.
     other_disks: Vec<Layer>,
     /// The row key of the selected box. `None` unless the picture has the focus.
-    selected_key: Option<&'a str>,
+    selected_row_key: Option<&'a str>,
     /// The item that is selected in the list "If this is stolen", while that list has the focus. The layers that a
     /// thief could decrypt with it are drawn in red.
     theft: Option<&'a Theft>,
@@ -79,7 +79,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let inner = below(canvas.focusable_section(area, strong(title), note, has_focus), gap_below_title(area));
 
     let picture = Picture::new(model);
-    let max_height = MAX_HEIGHT_PER_BOX * to_u16(picture.nested.len()) + CONTENT_HEIGHT;
+    let max_height = MAX_HEIGHT_PER_BOX * to_u16(picture.nested_layers.len()) + CONTENT_HEIGHT;
     let picture_area = first_lines(inner, max_height).inner(Margin::new(MARGIN, 0));
     picture.draw(canvas, picture_area);
 
@@ -116,17 +116,17 @@ impl<'a> Picture<'a> {
     /// Arranges the keys for drawing. The disk key that goes among the nested boxes is the selected one, or the first
     /// manager's if no disk key is selected.
     fn new(model: &'a Model) -> Self {
-        let selected_key = if list::is_focused(model, ListId::Keys) { model.selected(ListId::Keys) } else { None };
+        let selected_row_key = if list::is_focused(model, ListId::Keys) { model.selected(ListId::Keys) } else { None };
         let theft = if list::is_focused(model, ListId::Stolen) { stolen::selected(model) } else { None };
 
         let all_layers = layers::all(model);
         let mut disks = all_layers.iter().filter(|layer| is_disk_key(layer));
-        let selected_disk = disks.clone().find(|disk| Some(disk.key.as_str()) == selected_key);
-        let nested_disk_key = selected_disk.or(disks.next()).map(|disk| disk.key.clone());
-        let (nested, other_disks) = all_layers
+        let selected_disk = disks.clone().find(|disk| Some(disk.key.as_str()) == selected_row_key);
+        let nested_disk_row_key = selected_disk.or(disks.next()).map(|disk| disk.key.clone());
+        let (nested_layers, other_disks) = all_layers
             .into_iter()
-            .partition(|layer| !is_disk_key(layer) || Some(&layer.key) == nested_disk_key.as_ref());
-        Self { model, nested, other_disks, selected_key, theft }
+            .partition(|layer| !is_disk_key(layer) || Some(&layer.key) == nested_disk_row_key.as_ref());
+        Self { model, nested_layers, other_disks, selected_row_key, theft }
     }
 
     /// Decides which optional parts of the picture fit into `area`, and how many lines are left over.
@@ -136,7 +136,7 @@ impl<'a> Picture<'a> {
         let side_boxes_height = 2 * BORDER * to_u16(self.other_disks.len()) + SIDE_BOXES_EXTRA_HEIGHT;
         let has_side_boxes = !self.other_disks.is_empty() && is_wide && area.height >= side_boxes_height;
 
-        let mut needed_height = 2 * BORDER * to_u16(self.nested.len()) + CONTENT_HEIGHT;
+        let mut needed_height = 2 * BORDER * to_u16(self.nested_layers.len()) + CONTENT_HEIGHT;
         if !self.other_disks.is_empty() && !has_side_boxes {
             // The other disk keys then share a single line.
             needed_height += 1;
@@ -146,7 +146,7 @@ impl<'a> Picture<'a> {
         // their width from the inside of the outermost one.
         let mut width = area.width;
         let mut captions_height = 0;
-        for (depth, layer) in self.nested.iter().enumerate() {
+        for (depth, layer) in self.nested_layers.iter().enumerate() {
             width = width.saturating_sub(2 * (BORDER + margin));
             captions_height += to_u16(caption(layer, width).len());
             if depth == 0 && has_side_boxes {
@@ -166,7 +166,7 @@ impl<'a> Picture<'a> {
         let list = self.model.list(ListId::Keys);
         let mut row_of_line = vec![NO_ROW; whole_area.height.into()];
         let mut area = whole_area;
-        for (depth, layer) in self.nested.iter().enumerate() {
+        for (depth, layer) in self.nested_layers.iter().enumerate() {
             // Record which box a mouse click on each screen line selects. That is the innermost box on the line, so
             // inner boxes overwrite what outer ones have recorded.
             let row = list.and_then(|list| list.keys.iter().position(|key| *key == layer.key));
@@ -175,7 +175,7 @@ impl<'a> Picture<'a> {
                 *line = row.unwrap_or(NO_ROW);
             }
 
-            let inner_box_count = self.nested.len() - depth - 1;
+            let inner_box_count = self.nested_layers.len() - depth - 1;
             area = self.draw_layer(canvas, area, layer, spacing, inner_box_count);
             if depth == 0 {
                 area = self.draw_other_disks(canvas, area, spacing);
@@ -226,6 +226,7 @@ impl<'a> Picture<'a> {
         let min_spare_for_gap_above = SPARE_LINES_FOR_VALUE + to_u16(inner_box_count);
         let min_spare_for_gap_below = min_spare_for_gap_above + 2;
         inner = below(inner, blank_line_if(spacing.spare_lines >= min_spare_for_gap_above));
+        // The master key's box holds just one more box, that of the current version's key.
         let is_master_key = inner_box_count == 1 && Capabilities::of(&self.model.cluster).has_master_key;
         if is_master_key {
             // The master key also encrypts the keys of the secret's other versions, so list them inside its box.
@@ -245,22 +246,25 @@ impl<'a> Picture<'a> {
         let Some(theft) = self.theft else { return false };
         // A theft concerns only one manager's disk. It is shown as the disk in the nested boxes, so the other managers'
         // disks stay protected.
-        let is_nested = self.nested.iter().any(|nested| nested.key == layer.key);
+        let is_nested = self.nested_layers.iter().any(|nested| nested.key == layer.key);
         if !is_nested || !layer.is_exposed_by(theft) {
             return false;
         }
-        // The thief may still lack this version's key. For example, a backup has only the versions that existed then.
-        layer.key != layers::VERSION
+        // The innermost layer is the key of the secret's current version, which the thief may still lack. For example,
+        // a backup has only the versions that existed when it was made.
+        let is_version_key = layer.key == layers::VERSION;
+        !is_version_key
             || values::selected_secret(self.model).is_none_or(|secret| stolen::exposes(self.model, theft, secret))
     }
 
     /// Draws the border of a layer with its name and note. Returns the area inside.
     fn draw_border(&self, canvas: &mut Canvas<'_>, area: Rect, layer: &Layer, name: &str, note: &str) -> Rect {
-        let is_selected = self.selected_key == Some(layer.key.as_str());
+        let is_selected = self.selected_row_key == Some(layer.key.as_str());
         let inner = if self.is_opened_by_theft(layer) {
             canvas.draw_box(area, Border::Broken(Tone::Bad), bad(format!("{} {name}", symbol::BAD)), bad("open"))
         } else {
             let tone = if is_selected { Tone::Accent } else { layer.tone };
+            // A layer is broken if its key currently protects nothing, or if its state is unknown.
             let border = if layer.is_broken { Border::Broken(tone) } else { Border::Solid(tone) };
             let title = layer_symbol(layer) + strong(format!(" {name}"));
             // If the note does not fit, keep only the part before its semicolon, such as `not on disk`.
@@ -315,7 +319,7 @@ impl<'a> Picture<'a> {
         if area.is_empty() {
             return;
         }
-        let caption = match self.nested.last() {
+        let caption = match self.nested_layers.last() {
             Some(innermost) if spacing.are_captions_inside => caption(innermost, area.width),
             _ => Vec::new(),
         };
@@ -414,6 +418,7 @@ fn other_version_keys(secret: &Secret, are_stolen: bool, width: u16) -> Text {
     let mut has_explained_symbol = false;
     for version in secret.versions.iter().rev().filter(|version| version.number != secret.current) {
         let name = format!(" v{}", version.number);
+        // The check value that identifies a version's key is empty once that key is destroyed.
         let is_destroyed = version.key_check.is_empty();
         let item = if is_destroyed && has_explained_symbol {
             line(symbol::DESTROYED_KEY) + dim(name)

@@ -8,7 +8,9 @@ mod trusted;
 use ratatui::layout::Rect;
 
 use super::Canvas;
-use super::parts::layout::{BLANK_LINE, Height, TABLE_HEADER_HEIGHT, blank_line_if, from_line, split_columns, stack};
+use super::parts::layout::{
+    BLANK_LINE, Height, TABLE_HEADER_HEIGHT, blank_line_if, from_line, split_by_heights, split_columns,
+};
 use super::parts::list;
 use crate::model::{ListId, Model, ScreenId};
 use crate::widgets::{Text, below};
@@ -27,6 +29,8 @@ const MIN_SPACIOUS_HEIGHT: u16 = 24;
 /// If the screen has at least this many lines, it also lists the key rotations that have already finished.
 const MIN_HEIGHT_FOR_PAST_CHANGES: u16 = 30;
 
+/// Draws the Keys screen: the nested keys that protect a value, the list "If this is stolen" (the thefts), the
+/// certificates and join tokens, and the key changes.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     // Forget where the lists were in the previous frame, so that a list that is not drawn does not receive clicks.
     for id in ScreenId::Keys.lists() {
@@ -69,12 +73,12 @@ fn split_vertically(area: Rect, model: &Model) -> [Rect; 3] {
         let upper_area = Rect { height: MIN_UPPER_HEIGHT + BLANK_LINE, ..area };
         return [upper_area, below(area, upper_area.height + BLANK_LINE), Rect::default()];
     }
-    stack(
+    split_by_heights(
         area,
         [
-            Height::new(MIN_UPPER_HEIGHT, if is_spacious { MAX_UPPER_HEIGHT } else { MIN_UPPER_HEIGHT }),
-            Height::new(MIN_TRUSTED_HEIGHT, trusted::height(model)),
-            Height::new(MIN_CHANGES_HEIGHT, changes_height),
+            Height::between(MIN_UPPER_HEIGHT, if is_spacious { MAX_UPPER_HEIGHT } else { MIN_UPPER_HEIGHT }),
+            Height::between(MIN_TRUSTED_HEIGHT, trusted::height(model)),
+            Height::between(MIN_CHANGES_HEIGHT, changes_height),
         ],
     )
 }
@@ -91,6 +95,7 @@ fn draw_focused_part(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         ListId::Certificates | ListId::Tokens => trusted::draw(canvas, area, model),
         ListId::KeyChanges => draw_changes(canvas, area, model),
         ListId::Stolen => stolen::draw(canvas, area, model),
+        // The focus is on the picture of nested keys.
         _ if area.width < MIN_SIDE_BY_SIDE_WIDTH => layers::draw(canvas, area, model),
         _ => {
             let [layers_area, thefts_area] = split_upper_part(area);

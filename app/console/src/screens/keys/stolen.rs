@@ -49,6 +49,7 @@ pub fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     list::draw_spaced(canvas, area, model, ListId::Stolen, TITLE, Text::default(), gap_below_title(area));
 }
 
+/// Explains the row (a theft) that is selected in the list "If this is stolen", and what to do about it.
 pub fn draw_explanation(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(theft) = stolen::selected(model) else { return };
     let inner = canvas.section(area, format!("Stolen: {}", theft.name), Text::default());

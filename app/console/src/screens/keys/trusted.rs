@@ -70,7 +70,8 @@ impl Scale {
         Some(Self { x, width })
     }
 
-    /// The width of the bar for this remaining time. It is at least 1 unless the time has already passed.
+    /// The width of the bar, on a logarithmic scale, for the time until a certificate or token expires. It is at least
+    /// 1 unless that time has already passed.
     fn bar_width(self, remaining_ms: i64) -> u16 {
         if remaining_ms <= 0 {
             return 0;
@@ -176,11 +177,11 @@ fn draw_tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<S
     canvas.geometry.viewport(ListId::Tokens, tokens).set_lines(area, token_of_line);
 
     for (y, row) in (area.y..).zip(visible_rows) {
-        let stem = if row + 1 == total { symbol::LAST_BRANCH } else { symbol::BRANCH };
+        let tree_prefix = if row + 1 == total { symbol::LAST_BRANCH } else { symbol::BRANCH };
         let branch = if row < first_token_row {
-            certificate_branch(model, &certificates.keys[row], stem)
+            certificate_branch(model, &certificates.keys[row], tree_prefix)
         } else {
-            token_branch(model, &tokens.keys[row - first_token_row], stem)
+            token_branch(model, &tokens.keys[row - first_token_row], tree_prefix)
         };
         if let Some(branch) = branch {
             draw_branch(canvas, line_at(area, y), model, branch, scale);
@@ -191,12 +192,14 @@ fn draw_tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<S
     }
 }
 
-fn certificate_branch(model: &Model, key: &str, stem: &str) -> Option<Branch> {
+/// Builds the row of the "Who is trusted" tree for the certificate with this row key. `tree_prefix` is the piece of
+/// tree line in front of its name, which the root does not get.
+fn certificate_branch(model: &Model, key: &str, tree_prefix: &str) -> Option<Branch> {
     let certificate = certificates::find_certificate(model, key)?;
     let name = if certificate.kind == CertificateKind::Root {
         styled(symbol::KEY, Tone::ThirdTask) + strong(format!(" {}", certificate.name))
     } else {
-        line(stem) + plain(&certificate.name)
+        line(tree_prefix) + plain(&certificate.name)
     };
     Some(Branch {
         name,
@@ -206,10 +209,10 @@ fn certificate_branch(model: &Model, key: &str, stem: &str) -> Option<Branch> {
     })
 }
 
-fn token_branch(model: &Model, key: &str, stem: &str) -> Option<Branch> {
+fn token_branch(model: &Model, key: &str, tree_prefix: &str) -> Option<Branch> {
     let token = tokens::find_token(&model.cluster, key)?;
     Some(Branch {
-        name: line(stem) + plain(format!("{key} token")),
+        name: line(tree_prefix) + plain(format!("{key} token")),
         remark: tokens::remark(model, token),
         expires_ms: token.expires_at_ms,
         needs_attention: tokens::needs_rotation(model, token),

@@ -73,7 +73,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         // Without a quorum, the whole screen is dimmed because its data may be stale. The finding that reports the lost
         // quorum is up to date, though, so it is drawn in full colour.
         if model.link == Link::Live && finding.check == Check::Quorum {
-            canvas.unfaded(|canvas| draw_finding(canvas, finding_area, finding, lines, Tone::Bad));
+            canvas.without_dimming(|canvas| draw_finding(canvas, finding_area, finding, lines, Tone::Bad));
         } else {
             draw_finding(canvas, finding_area, finding, lines, Tone::Plain);
         }

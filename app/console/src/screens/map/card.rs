@@ -40,12 +40,12 @@ const LINE_SPACING: usize = 4;
 /// The level of detail of a worker's card, from least to most. It decides which secret files are listed on lines of
 /// their own below their tasks.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FileLines {
+pub enum ListedFiles {
     None,
     /// The files of the selected secret.
     OfSelectedSecret,
     /// All files of the tasks that have the selected secret.
-    OfHolders,
+    OfTasksWithSelectedSecret,
     All,
 }
 
@@ -60,23 +60,24 @@ struct Line {
 
 /// The height at which the worker's card has a line for every task and every file.
 pub fn preferred_height(context: &DrawContext<'_>, node: &Node) -> u16 {
-    let tasks = tasks_on(context.model, &node.id, context.distribution.as_ref());
+    let tasks = tasks_on(context.model, &node.id, context.selected_secret_files.as_ref());
     to_u16(height_with_all_files(context, &tasks)).saturating_add(FRAME_HEIGHT).max(MIN_HEIGHT)
 }
 
 /// The highest level of detail that fits into the worker's card, if the card has this height.
-pub fn fitting_file_lines(context: &DrawContext<'_>, node: &Node, card_height: u16) -> FileLines {
-    let tasks = tasks_on(context.model, &node.id, context.distribution.as_ref());
-    let (holders, other_tasks) = tasks.split_at(tasks.partition_point(|task| task.is_highlighted));
+pub fn listed_files_that_fit(context: &DrawContext<'_>, node: &Node, card_height: u16) -> ListedFiles {
+    let tasks = tasks_on(context.model, &node.id, context.selected_secret_files.as_ref());
+    // The highlighted tasks, which have or had the selected secret, come first.
+    let (with_secret, other_tasks) = tasks.split_at(tasks.partition_point(|task| task.is_highlighted));
     let height = usize::from(card_height.saturating_sub(FRAME_HEIGHT));
     if height_with_all_files(context, &tasks) <= height {
-        FileLines::All
-    } else if height_with_all_files(context, holders) + other_tasks.len() <= height {
-        FileLines::OfHolders
+        ListedFiles::All
+    } else if height_with_all_files(context, with_secret) + other_tasks.len() <= height {
+        ListedFiles::OfTasksWithSelectedSecret
     } else if tasks.len() + context.selected_files_on(&node.id).len() <= height {
-        FileLines::OfSelectedSecret
+        ListedFiles::OfSelectedSecret
     } else {
-        FileLines::None
+        ListedFiles::None
     }
 }
 
@@ -85,9 +86,9 @@ fn height_with_all_files(context: &DrawContext<'_>, tasks: &[MapTask<'_>]) -> us
     let mut height = 0;
     for task in tasks {
         let file_count = find_task(context, task).map(|task| task.files.len()).unwrap_or_default();
-        // A task that no longer exists still has a line for its file of the selected secret.
-        let file_lines = if task.is_highlighted { file_count.max(1) } else { file_count };
-        height += 1 + file_lines;
+        // A highlighted task has or had the selected secret. That file gets a line even if the task no longer exists.
+        let file_line_count = if task.is_highlighted { file_count.max(1) } else { file_count };
+        height += 1 + file_line_count;
     }
     height
 }
@@ -97,14 +98,20 @@ fn find_task<'a>(context: &DrawContext<'a>, task: &MapTask<'_>) -> Option<&'a Ta
     context.model.cluster.tasks.get(task.id)
 }
 
-pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node, mut file_lines: FileLines) {
+pub fn draw(
+    canvas: &mut Canvas<'_>,
+    area: Rect,
+    context: &DrawContext<'_>,
+    node: &Node,
+    mut listed_files: ListedFiles,
+) {
     let inner = draw_frame(canvas, area, context, node);
     if inner.height == 0 {
         return;
     }
     let width = content_width(inner);
     let tasks_area = first_lines(inner, inner.height - SUMMARY_HEIGHT);
-    let mut tasks = tasks_on(context.model, &node.id, context.distribution.as_ref());
+    let mut tasks = tasks_on(context.model, &node.id, context.selected_secret_files.as_ref());
     let mut last_line = summary(context, node, width);
     let mut empty_message = dim("no tasks");
 
@@ -113,7 +120,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node
     // all of them, because their states are unknown.
     let is_small = !context.is_spacious || tasks.len() > usize::from(tasks_area.height);
     let needs_all_tasks = context.has_focus_within(node) || context.is_unreachable(node);
-    if let Some(distribution) = &context.distribution
+    if let Some(distribution) = &context.selected_secret_files
         && is_small
         && !needs_all_tasks
         && !tasks.is_empty()
@@ -122,14 +129,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node
         // The last line now counts the files that are left out. The summary is shown only if no task is listed.
         empty_message = last_line;
         last_line = other_files_note(context, distribution, node);
-        file_lines = FileLines::None;
+        listed_files = ListedFiles::None;
     }
 
     canvas.text((inner.x + MARGIN, tasks_area.bottom()), width, last_line);
     if tasks.is_empty() {
         canvas.lines(tasks_area, [empty_message]);
     } else {
-        draw_tasks(canvas, tasks_area, context, node, &tasks, file_lines);
+        draw_tasks(canvas, tasks_area, context, node, &tasks, listed_files);
     }
 }
 
@@ -169,7 +176,7 @@ fn draw_tasks(
     context: &DrawContext<'_>,
     node: &Node,
     tasks: &[MapTask<'_>],
-    file_lines: FileLines,
+    listed_files: ListedFiles,
 ) {
     let model = context.model;
     let has_focus_within = context.has_focus_within(node);
@@ -178,7 +185,7 @@ fn draw_tasks(
         Some(id) if has_focus => tasks.iter().position(|task| task.id == id),
         _ => None,
     };
-    let lines = match detailed_lines(context, node, tasks, area, file_lines) {
+    let lines = match detailed_lines(context, node, tasks, area, listed_files) {
         Some(lines) => lines,
         None => compact_lines(context, node, tasks, area, selected_index),
     };
@@ -231,18 +238,19 @@ fn detailed_lines(
     node: &Node,
     tasks: &[MapTask<'_>],
     area: Rect,
-    requested: FileLines,
+    requested: ListedFiles,
 ) -> Option<Vec<Line>> {
     let height = usize::from(area.height);
     let has_space_for_files = area.width >= MIN_WIDTH_FOR_FILE_LINES && tasks.len() < height;
-    if requested == FileLines::None || !has_space_for_files {
+    if requested == ListedFiles::None || !has_space_for_files {
         return None;
     }
-    for file_lines in [requested, FileLines::OfSelectedSecret] {
+    for listed_files in [requested, ListedFiles::OfSelectedSecret] {
         let mut lines = Vec::new();
         for (index, task) in tasks.iter().enumerate() {
-            let wants_all_files =
-                file_lines == FileLines::All || (file_lines == FileLines::OfHolders && task.is_highlighted);
+            // A task is highlighted if it has or had the selected secret.
+            let wants_all_files = listed_files == ListedFiles::All
+                || (listed_files == ListedFiles::OfTasksWithSelectedSecret && task.is_highlighted);
             let has_too_many_files = find_task(context, task).is_some_and(|task| task.files.len() >= height);
             if wants_all_files && !has_too_many_files {
                 lines.extend(task_with_selected_files(context, node, task, index, area.width));
@@ -312,7 +320,7 @@ fn summary(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
     }
 
     let file_count = model.states.files_of_node(&node.id).total();
-    let wordings = if let Some(distribution) = &context.distribution
+    let wordings = if let Some(distribution) = &context.selected_secret_files
         && !distribution.is_on(&node.id)
     {
         let verb = if distribution.was_erased_on(&model.cluster, &node.id) { "has erased" } else { "does not have" };
@@ -326,7 +334,7 @@ fn summary(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
     first_that_fits(wordings.into_iter().map(dim), width.into()).unwrap_or_default()
 }
 
-/// The name of a task, dimmed if a secret is selected that the task does not have.
+/// The name of a task. If a secret is selected, only the tasks that have or had it are highlighted.
 fn task_name(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>) -> Text {
     // If a service runs on every node, its tasks are named `SERVICE.NODE_ID`. Drop the id, since the card is already
     // titled with the node's name.
@@ -334,7 +342,7 @@ fn task_name(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>) -> Text
         Some(service_name) => service_name.trim_end_matches('.'),
         None => task.name,
     };
-    if task.is_highlighted || context.distribution.is_none() { plain(name) } else { dim(name) }
+    if task.is_highlighted || context.selected_secret_files.is_none() { plain(name) } else { dim(name) }
 }
 
 /// The task's files of the selected secret.
@@ -488,7 +496,7 @@ fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>,
     let free_width = usize::from(width).saturating_sub(name.width() + LINE_SPACING);
     let files = selected_files(context, node, task);
     let (right, tint) = match files.iter().min_by_key(|file| file.state) {
-        Some(file) => (holder_status(context, task, file, free_width), file_tint(context, file)),
+        Some(file) => (selected_file_status(context, task, file, free_width), file_tint(context, file)),
         None => (other_task_status(context, node, task, width, free_width), None),
     };
     Line { left: name, right, tint, task_index: Some(index) }
@@ -496,7 +504,7 @@ fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>,
 
 /// Returns the status to show beside a task that has the selected secret, such as `● v4`. A label such as `has read it`
 /// is put in front if it fits into `free_width`.
-fn holder_status(context: &DrawContext<'_>, task: &MapTask<'_>, file: &File<'_>, free_width: usize) -> Text {
+fn selected_file_status(context: &DrawContext<'_>, task: &MapTask<'_>, file: &File<'_>, free_width: usize) -> Text {
     let version = format!("v{}", file.file_record.version);
     if let Some(progress) = erasure_animation(context, file) {
         return dim(fade_out(&version, progress));
@@ -531,7 +539,7 @@ fn other_task_status(
         return state;
     }
     match cluster_task {
-        Some(task) if card_width >= MIN_WIDTH_FOR_OTHER_SECRETS || context.distribution.is_none() => {
+        Some(task) if card_width >= MIN_WIDTH_FOR_OTHER_SECRETS || context.selected_secret_files.is_none() => {
             secret_names(task, free_width)
         }
         _ => Text::default(),

@@ -38,6 +38,7 @@ struct Event<'a> {
 fn latest_events(model: &Model, max_count: usize) -> Vec<Event<'_>> {
     let view = &model.cluster;
     let mut events = Vec::new();
+    // A run is a group of similar audit records, newest first, that is shown as one event.
     for run in newest_runs(model, max_count) {
         let actor = history::actor_name(view, &run[0].actor);
         events.push(Event { at_ms: run[0].at_ms, actor, description: describe_run(model, &run) });
@@ -64,7 +65,7 @@ fn changes(model: &Model) -> impl Iterator<Item = &AuditRecord> {
 
 /// Returns the verb and the noun with which several records of this kind can be summed up, as in `created 16 secrets`.
 /// Returns `None` if this kind of record must not be combined with records about other objects.
-fn verb_and_noun(record: &AuditRecord) -> Option<(&'static str, &'static str)> {
+fn summary_verb_and_noun(record: &AuditRecord) -> Option<(&'static str, &'static str)> {
     // Configs and sources are stored as secrets, but must not be counted as secrets.
     if record.outcome != "ok" || record.object.starts_with(CONFIG) || record.object.starts_with(SOURCE) {
         return None;
@@ -80,14 +81,15 @@ fn verb_and_noun(record: &AuditRecord) -> Option<(&'static str, &'static str)> {
     }
 }
 
-/// Whether two consecutive records are similar enough, and close enough in time, to be shown as one line.
+/// Whether two consecutive audit records are similar enough, and close enough in time, to be shown as one line. They
+/// must repeat each other, or be of a kind that can be summed up, as in `created 16 secrets`.
 fn belong_to_same_run(newer: &AuditRecord, older: &AuditRecord) -> bool {
     let is_same_action = newer.actor == older.actor && newer.action == older.action && newer.outcome == older.outcome;
     if !is_same_action || newer.at_ms.saturating_sub(older.at_ms) > MAX_RUN_GAP_MS {
         return false;
     }
     let is_repetition = newer.object == older.object && newer.detail == older.detail;
-    is_repetition || (verb_and_noun(newer).is_some() && verb_and_noun(older).is_some())
+    is_repetition || (summary_verb_and_noun(newer).is_some() && summary_verb_and_noun(older).is_some())
 }
 
 /// Groups the newest changes into at most `max_count` runs of similar, consecutive records. Each run is shown as one
@@ -111,7 +113,7 @@ fn newest_runs(model: &Model, max_count: usize) -> Vec<Vec<&AuditRecord>> {
 /// Describes a run of similar records in one sentence. Up to two objects are named, and more are counted.
 fn describe_run(model: &Model, run: &[&AuditRecord]) -> Text {
     let newest = run[0];
-    let (verb, noun) = match verb_and_noun(newest) {
+    let (verb, noun) = match summary_verb_and_noun(newest) {
         Some(words) if run.len() > 1 => words,
         _ => return audit::sentence(model, newest) + repetitions(run.len()),
     };
@@ -120,7 +122,7 @@ fn describe_run(model: &Model, run: &[&AuditRecord]) -> Text {
     match Vec::from_iter(objects).as_slice() {
         [only] => verb + strong(*only) + repetitions(run.len()),
         [first, second] => verb + strong(*first) + plain(" and ") + strong(*second),
-        several if may_be_incomplete(model, run) => {
+        several if may_continue_in_unloaded_records(model, run) => {
             verb + plain("at least ") + strong(format::count(several.len(), noun))
         }
         several => verb + strong(format::count(several.len(), noun)),
@@ -129,7 +131,7 @@ fn describe_run(model: &Model, run: &[&AuditRecord]) -> Text {
 
 /// Whether this run of similar records may really be longer. That is so if it includes the oldest record that the
 /// console has loaded, and older records exist.
-fn may_be_incomplete(model: &Model, run: &[&AuditRecord]) -> bool {
+fn may_continue_in_unloaded_records(model: &Model, run: &[&AuditRecord]) -> bool {
     let (Some(oldest_loaded), Some(oldest_in_run)) = (model.records().next(), run.last()) else { return false };
     oldest_loaded.sequence > 1 && oldest_loaded.sequence == oldest_in_run.sequence
 }

@@ -6,7 +6,7 @@ use wardroom_api::v1::Secret;
 use wardroom_view::managers::{LAG_WARNING_ENTRIES, Manager, Quorum, managers};
 use wardroom_view::{format, secrets};
 
-use super::{DrawContext, record_position, wires};
+use super::{DrawContext, make_selectable, wires};
 use crate::model::map::Machine;
 use crate::model::motion::{Motion, Progress};
 use crate::rows::lists::cluster::raft::{self, LogPosition, log_position};
@@ -108,7 +108,7 @@ fn election_animation<'a>(context: &DrawContext<'_>, managers: &[Manager<'a>]) -
 /// Returns the progress of the animation that shows a new version of the selected secret being replicated to the
 /// managers. Returns `None` if that animation is not running.
 fn replication_animation(context: &DrawContext<'_>) -> Option<Progress> {
-    let secret_id = context.distribution.as_ref()?.secret.id.clone();
+    let secret_id = context.selected_secret_files.as_ref()?.secret.id.clone();
     context.animation(&Motion::Stored { secret_id })
 }
 
@@ -203,7 +203,7 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, 
     }
 
     let machine = Machine::Manager(&manager.node.id);
-    record_position(canvas, machine, area);
+    make_selectable(canvas, machine, area);
     if context.is_selected(machine) {
         canvas.select(line_at(area, area.y));
     }
@@ -226,7 +226,7 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, 
 
     // The versions of the selected secret matter more than the state of a manager that has no problem.
     let y = inner.bottom() - 1;
-    if let Some(distribution) = &context.distribution
+    if let Some(distribution) = &context.selected_secret_files
         && (is_state_drawn || is_healthy_voter(manager))
     {
         draw_versions(canvas, Rect::new(x, y, width, 1), context, manager, distribution.secret);
@@ -334,7 +334,7 @@ fn draw_in_one_box(
         let name_area = Rect::new(inner.x + MARGIN + column * pitch, inner.y + row, pitch - MARGIN, 1);
         canvas.text((name_area.x, name_area.y), name_area.width, raft::manager_name(manager));
         let machine = Machine::Manager(&manager.node.id);
-        record_position(canvas, machine, name_area);
+        make_selectable(canvas, machine, name_area);
         if context.is_selected(machine) {
             canvas.select(name_area);
         }

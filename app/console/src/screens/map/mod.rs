@@ -58,7 +58,7 @@ const MAX_EMBEDDED_WORKERS: usize = 4;
 struct DrawContext<'a> {
     model: &'a Model,
     /// Where the files of the selected secret are. `None` if no secret is selected.
-    distribution: Option<Distribution<'a>>,
+    selected_secret_files: Option<Distribution<'a>>,
     workers: Vec<&'a Node>,
     swarms: Vec<swarms::SyncedSwarm<'a>>,
     /// Whether the map is tall enough for padding between its parts and for optional details.
@@ -67,16 +67,16 @@ struct DrawContext<'a> {
 
 impl<'a> DrawContext<'a> {
     fn is_selected_secret(&self, secret_id: &str) -> bool {
-        self.distribution.as_ref().is_some_and(|distribution| distribution.secret.id == secret_id)
+        self.selected_secret_files.as_ref().is_some_and(|distribution| distribution.secret.id == secret_id)
     }
 
     fn has_selected_secret(&self, node: &Node) -> bool {
-        self.distribution.as_ref().is_some_and(|distribution| distribution.is_on(&node.id))
+        self.selected_secret_files.as_ref().is_some_and(|distribution| distribution.is_on(&node.id))
     }
 
     /// The files of the selected secret on this node. Empty if no secret is selected.
     fn selected_files_on(&self, node_id: &str) -> &[File<'a>] {
-        match &self.distribution {
+        match &self.selected_secret_files {
             Some(distribution) => distribution.files_on(node_id),
             None => &[],
         }
@@ -112,7 +112,7 @@ impl<'a> DrawContext<'a> {
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let context = DrawContext {
         model,
-        distribution: memory::highlighted_secret(model).map(|secret| Distribution::of(&model.cluster, secret)),
+        selected_secret_files: memory::highlighted_secret(model).map(|secret| Distribution::of(&model.cluster, secret)),
         workers: machines::workers(model),
         swarms: swarms::synced_swarms(&model.cluster),
         is_spacious: area.height >= MIN_SPACIOUS_HEIGHT,
@@ -156,7 +156,7 @@ pub fn draw_in_free_space(canvas: &mut Canvas<'_>, screen_area: Rect, model: &Mo
 
     let context = DrawContext {
         model,
-        distribution: Some(distribution),
+        selected_secret_files: Some(distribution),
         workers,
         swarms: swarms::synced_swarms(&model.cluster),
         is_spacious: area.height >= MIN_SPACIOUS_EMBEDDED_HEIGHT,
@@ -186,7 +186,7 @@ fn draw_secrets_and_machines(canvas: &mut Canvas<'_>, area: Rect, context: &Draw
         && let Some(node) = context.model.cluster.nodes.get(id)
     {
         let card_area = Rect { x: left.x + MARGIN, width: content_width(left), ..left };
-        card::draw(canvas, card_area, context, node, card::FileLines::All);
+        card::draw(canvas, card_area, context, node, card::ListedFiles::All);
     } else {
         secrets::draw(canvas, left, context);
     }
@@ -214,7 +214,7 @@ fn draw_machines(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>)
     if !managers.is_sliding {
         wires::draw(canvas, wires_area, managers.leader_x, &workers.endpoints);
     }
-    MachinesLayout { height: upper_height + workers.height.max(swarms_height), shows_tasks: workers.has_cards }
+    MachinesLayout { height: upper_height + workers.height.max(swarms_height), shows_tasks: workers.shows_tasks }
 }
 
 /// Draws the findings and the latest events. A wide screen has them side by side, and also lists a few services.
@@ -244,7 +244,7 @@ fn draw_bottom_sections(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 /// Records where a manager or the card of a worker is drawn, so that the arrow keys and the mouse can select it.
-fn record_position(canvas: &mut Canvas<'_>, machine: Machine<'_>, area: Rect) {
+fn make_selectable(canvas: &mut Canvas<'_>, machine: Machine<'_>, area: Rect) {
     let shows_tasks = matches!(machine, Machine::Worker(_));
     canvas.geometry.machines.push(MachineArea { key: machine.key(), area, drawn_area: area, shows_tasks });
 }
@@ -257,7 +257,7 @@ fn headline(context: &DrawContext<'_>, screen_width: u16) -> Text {
     if model.problems_only {
         return list::problems_only_note() + list_settings;
     }
-    let Some(distribution) = &context.distribution else { return list_settings };
+    let Some(distribution) = &context.selected_secret_files else { return list_settings };
     let name = display_name(&distribution.secret.name);
     // If space is short, the name of the secret is left out, because the list already shows which one is selected.
     let width = usize::from(screen_width.saturating_sub(TABS_WIDTH));

@@ -56,6 +56,7 @@ pub fn column_width(model: &Model, screen_width: u16) -> u16 {
     preferred_width.clamp(MIN_COLUMN_WIDTH, MAX_COLUMN_WIDTH)
 }
 
+/// The height that the column of secrets beside the map can use. In an empty cluster, it shows a welcome instead.
 pub fn preferred_height(context: &DrawContext<'_>) -> u16 {
     if context.model.is_first_visit() {
         tips::WELCOME_HEIGHT
@@ -72,7 +73,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) {
         tips::draw_welcome(canvas, area);
         return;
     }
-    let distribution = match &context.distribution {
+    let distribution = match &context.selected_secret_files {
         Some(distribution) if context.is_spacious => distribution,
         _ => return draw_list(canvas, first_lines(area, list_height(model)), model),
     };

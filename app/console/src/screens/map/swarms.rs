@@ -37,7 +37,7 @@ const MIN_WIDTH_FOR_TASK_DETAILS: usize = 60;
 pub struct SyncedSwarm<'a> {
     copies: Vec<(&'a FileRecord, &'a SwarmCopy)>,
     /// The wardroom services that sync secrets into this Swarm, by name, each with its running task if it has one.
-    sync_tasks: BTreeMap<&'a str, Option<&'a Task>>,
+    running_task_by_sync_service: BTreeMap<&'a str, Option<&'a Task>>,
 }
 
 /// One line inside a Swarm's box, with a left-aligned and a right-aligned text.
@@ -66,7 +66,7 @@ pub fn synced_swarms(view: &ClusterView) -> Vec<SyncedSwarm<'_>> {
         let synced = swarms.entry(swarm_key).or_default();
         synced.copies.push((file_record, copy));
         synced
-            .sync_tasks
+            .running_task_by_sync_service
             .entry(&copy.service)
             .or_insert_with(|| running_task(view, swarm::sync_service_of(view, copy)?));
     }
@@ -80,7 +80,7 @@ fn swarm_copies(view: &ClusterView) -> impl Iterator<Item = (&FileRecord, &Swarm
 impl SyncedSwarm<'_> {
     /// Whether a task on this node syncs the Swarm.
     pub fn is_synced_from(&self, node_id: &str) -> bool {
-        self.sync_tasks.values().flatten().any(|task| task.node_id == node_id)
+        self.running_task_by_sync_service.values().flatten().any(|task| task.node_id == node_id)
     }
 
     fn has_selected_secret(&self, context: &DrawContext<'_>) -> bool {
@@ -105,10 +105,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, work
         let height = draw_box(canvas, max_area, context, swarm, min_height, hidden_swarm_count);
 
         // The arrow starts at the workers, because a Swarm gets its values from a worker and not from the leader.
-        let is_synced_from_neighbour = match &workers.rightmost_id {
+        let is_synced_from_neighbour = match &workers.rightmost_worker_id {
             Some(node_id) => swarm.is_synced_from(node_id),
             // All workers share one box, so any running sync task is in that box.
-            None => swarm.sync_tasks.values().any(Option::is_some),
+            None => swarm.running_task_by_sync_service.values().any(Option::is_some),
         };
         let arrow_y = max_area.y + BORDER;
         let is_beside_workers = arrow_y < area.y + workers.height;
@@ -139,9 +139,9 @@ fn draw_box(
     lines.extend(service_lines(context, &services, width.into(), lines_for_services));
 
     let height = to_u16(lines.len()).saturating_add(FRAME_HEIGHT).max(min_height).min(max_area.height);
-    let is_up_to_date = swarm.sync_tasks.values().all(Option::is_some);
+    let are_all_syncs_running = swarm.running_task_by_sync_service.values().all(Option::is_some);
     let tone = if swarm.has_selected_secret(context) { Tone::Accent } else { Tone::Line };
-    let border = if is_up_to_date { Border::Solid(tone) } else { Border::Broken(Tone::Warning) };
+    let border = if are_all_syncs_running { Border::Solid(tone) } else { Border::Broken(Tone::Warning) };
     let note = dim(format::count(services.len(), "service"));
     let inner = canvas.draw_box(first_lines(max_area, height), border, strong(DOCKER_SWARM), note);
     if inner.height == 0 {
@@ -153,10 +153,10 @@ fn draw_box(
     for (y, line) in (inner.y..status_y).zip(lines) {
         let right_x = canvas.text_right_aligned((x, y), width, line.right);
         canvas.text((x, y), right_x.saturating_sub(x + MARGIN), line.left);
-        // If no task is syncing the Swarm, what is known about it may be out of date. So give a background colour only
+        // If a sync is not running, what is known about the Swarm may be out of date. So give a background colour only
         // to the lines with a problem.
         if let Some(tint) = line.tint
-            && (is_up_to_date || tint == Tint::Bad)
+            && (are_all_syncs_running || tint == Tint::Bad)
         {
             canvas.tint(line_at(inner, y), tint);
         }
@@ -183,7 +183,7 @@ fn draw_box(
 /// If several services sync the same Swarm, the line is about the one that is worst off: one without a running task, or
 /// else one whose task has an error.
 fn sync_status(swarm: &SyncedSwarm<'_>) -> Text {
-    let most_urgent = swarm.sync_tasks.iter().min_by_key(|(_, task)| match task {
+    let most_urgent = swarm.running_task_by_sync_service.iter().min_by_key(|(_, task)| match task {
         None => 0,
         Some(task) if !task.error.is_empty() => 1,
         Some(_) => 2,
@@ -267,7 +267,8 @@ fn uses_selected_secret(context: &DrawContext<'_>, user: &SwarmUser<'_>) -> bool
     context.is_selected_secret(&user.file_record.secret_id)
 }
 
-/// The lines for all services: with a line for each value if that fits into `height`, and otherwise one per service.
+/// The lines for all services of a Swarm, each of which is given as the list of secret versions that it uses. Each
+/// version gets a line if that fits into `height`. Otherwise there is one line per service.
 fn service_lines(context: &DrawContext<'_>, services: &[Vec<SwarmUser<'_>>], width: usize, height: usize) -> Vec<Line> {
     let detailed_height: usize = services.iter().map(|users| 1 + users.len()).sum();
     if services.is_empty() {
@@ -281,7 +282,7 @@ fn service_lines(context: &DrawContext<'_>, services: &[Vec<SwarmUser<'_>>], wid
 
 /// The name of a service, dimmed if a secret is selected that it does not use.
 fn service_name(context: &DrawContext<'_>, user: &SwarmUser<'_>) -> Text {
-    let is_bright = context.distribution.is_none() || uses_selected_secret(context, user);
+    let is_bright = context.selected_secret_files.is_none() || uses_selected_secret(context, user);
     if is_bright { plain(&user.service.name) } else { dim(&user.service.name) }
 }
 
@@ -300,7 +301,8 @@ fn task_multiplier(user: &SwarmUser<'_>) -> Text {
     plain(format!("{}{}", symbol::TIMES, user.service.tasks))
 }
 
-/// A line with the name of a service, followed by a line for each value that it uses.
+/// A line with the name of a Swarm service, followed by a line for each secret version that it uses. `users` has one
+/// entry for each of those versions.
 fn detailed_service_lines(context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Vec<Line> {
     let view = &context.model.cluster;
     let mut lines = vec![Line { left: service_name(context, &users[0]), right: dim(task_count(users)), tint: None }];
@@ -324,10 +326,9 @@ fn detailed_service_lines(context: &DrawContext<'_>, users: &[SwarmUser<'_>], wi
     lines
 }
 
-/// Builds a Swarm service's line for a box that has no room to list its secrets.
-///
-/// If the service has an unselected secret that must be erased, the line warns about that. Otherwise it shows the
-/// service's versions of the selected secret, or its number of tasks if it has none.
+/// Builds a Swarm service's line for a box that has no room to list its secrets. `users` has one entry for each secret
+/// version that the service uses. If one of an unselected secret must be erased, the line warns about that. Otherwise
+/// it shows the versions of the selected secret, or the number of tasks if the service has none of those.
 fn compact_service_line(context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Line {
     let view = &context.model.cluster;
     let left = service_name(context, &users[0]);

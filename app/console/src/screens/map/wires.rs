@@ -66,7 +66,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, leader_x: Option<u16>, endpoint
     let Some(trunk_x) = leader_x else {
         let text = "no leader: the workers keep their secrets";
         let x = area.x + area.width.saturating_sub(to_u16(text.len())) / 2;
-        canvas.unfaded(|canvas| {
+        canvas.without_dimming(|canvas| {
             canvas.text((x, bus_y), area.right() - x, bad(text));
         });
         return;

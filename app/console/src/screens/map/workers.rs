@@ -7,9 +7,9 @@ use ratatui::layout::{Rect, Size};
 use wardroom_api::v1::Node;
 use wardroom_view::format;
 
-use super::card::FileLines;
+use super::card::ListedFiles;
 use super::wires::{Delivery, Endpoint};
-use super::{DrawContext, card, record_position};
+use super::{DrawContext, card, make_selectable};
 use crate::model::map::{Machine, MachineArea};
 use crate::model::motion::Motion;
 use crate::rows::lists::cluster::files::{self, FileState};
@@ -48,11 +48,11 @@ const MAX_TILE_HEIGHT: u16 = 5;
 /// What the caller needs to know about the drawn workers to add the lines from the leader and the Docker Swarms.
 pub struct WorkersLayout {
     pub height: u16,
-    pub has_cards: bool,
+    pub shows_tasks: bool,
     /// Where the connections from the leader end.
     pub endpoints: Vec<Endpoint>,
     /// The id of the rightmost worker. `None` if the workers are drawn as a grid instead of a single row.
-    pub rightmost_id: Option<String>,
+    pub rightmost_worker_id: Option<String>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -111,7 +111,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> W
         let text = "There are no workers yet. Press 6, then n, to see how to add one.";
         canvas.paragraph(area, text, Tone::Dim);
         let message_height = 2;
-        return WorkersLayout { height: message_height, has_cards: true, endpoints: Vec::new(), rightmost_id: None };
+        return WorkersLayout {
+            height: message_height,
+            shows_tasks: true,
+            endpoints: Vec::new(),
+            rightmost_worker_id: None,
+        };
     }
     let cards_fit = width_per_box(area.width, to_u16(workers.len()), CELL_GAP) >= MIN_CARD_WIDTH;
     if cards_fit {
@@ -125,7 +130,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> W
 
 /// The running animation for a delivery of the selected secret to this worker, if there is one.
 fn delivery_animation(context: &DrawContext<'_>, node: &Node) -> Option<Delivery> {
-    let distribution = context.distribution.as_ref()?;
+    let distribution = context.selected_secret_files.as_ref()?;
     let motion = Motion::Delivered { secret_id: distribution.secret.id.clone(), node_id: node.id.clone() };
     let progress = context.animation(&motion)?;
     let files_in_memory = distribution.files_on(&node.id).iter().filter(|file| file.is_in_memory());
@@ -147,13 +152,13 @@ fn draw_side_by_side(
     // All cards have the same height and the same level of detail.
     let preferred_height = workers.iter().map(|node| card::preferred_height(context, node)).max().unwrap_or(0);
     let height = preferred_height.saturating_add(BLANK_LINE).min(area.height);
-    let file_lines = workers.iter().map(|node| card::fitting_file_lines(context, node, height)).min();
-    let file_lines = file_lines.unwrap_or(FileLines::All);
+    let listed_files = workers.iter().map(|node| card::listed_files_that_fit(context, node, height)).min();
+    let listed_files = listed_files.unwrap_or(ListedFiles::All);
 
     let mut endpoints = Vec::new();
     for (card_area, node) in centred_row(first_lines(area, height), count, width, gap).into_iter().zip(workers) {
-        card::draw(canvas, card_area, context, node, file_lines);
-        record_position(canvas, Machine::Worker(&node.id), card_area);
+        card::draw(canvas, card_area, context, node, listed_files);
+        make_selectable(canvas, Machine::Worker(&node.id), card_area);
         endpoints.push(Endpoint {
             x: card_area.x + width / 2,
             has_selected_secret: context.has_selected_secret(node),
@@ -161,7 +166,12 @@ fn draw_side_by_side(
             delivery: delivery_animation(context, node),
         });
     }
-    WorkersLayout { height, has_cards: true, endpoints, rightmost_id: workers.last().map(|node| node.id.clone()) }
+    WorkersLayout {
+        height,
+        shows_tasks: true,
+        endpoints,
+        rightmost_worker_id: workers.last().map(|node| node.id.clone()),
+    }
 }
 
 /// Draws all workers as a grid inside one box. Unreachable workers come first, then those with the selected secret. If
@@ -201,7 +211,7 @@ fn draw_in_one_box(
     canvas.text((grid_area.x, bottom_border_y), grid_area.width, totals_note(context, &workers, grid_area.width));
 
     // Workers on other pages are not drawn, but their positions are recorded so that the arrow keys can reach them.
-    let has_cards = grid.detail == Detail::Card;
+    let shows_tasks = grid.detail == Detail::Card;
     for (index, node) in workers.iter().enumerate() {
         let column = to_u16(index % usize::from(grid.cells_per_row));
         let row = to_u16(index / usize::from(grid.cells_per_row));
@@ -214,14 +224,14 @@ fn draw_in_one_box(
             key: Machine::Worker(&node.id).key(),
             area: grid.cell_area(grid_area, column, row),
             drawn_area,
-            shows_tasks: has_cards,
+            shows_tasks,
         });
     }
 
     // A single connection leads to the box, so it animates one delivery, to a worker on the first page.
     let delivery = workers.iter().take(page_size).find_map(|node| delivery_animation(context, node));
     let endpoint = Endpoint { x: area.x + area.width / 2, has_selected_secret, is_unreachable: false, delivery };
-    WorkersLayout { height, has_cards, endpoints: vec![endpoint], rightmost_id: None }
+    WorkersLayout { height, shows_tasks, endpoints: vec![endpoint], rightmost_worker_id: None }
 }
 
 /// Returns the most detailed grid in which all workers fit. If none is dense enough, returns a grid with one character
@@ -252,7 +262,7 @@ fn choose_grid(area: Rect, workers: &[&Node]) -> Grid {
 /// Returns the most urgent state among the worker's files of the selected secret. Returns `None` if the worker has no
 /// such file, or has erased them all.
 fn selected_secret_state(context: &DrawContext<'_>, node: &Node) -> Option<FileState> {
-    match FileState::most_urgent(context.distribution.as_ref()?.files_on(&node.id)) {
+    match FileState::most_urgent(context.selected_secret_files.as_ref()?.files_on(&node.id)) {
         Some(FileState::Erased) => None,
         state => state,
     }
@@ -261,7 +271,7 @@ fn selected_secret_state(context: &DrawContext<'_>, node: &Node) -> Option<FileS
 /// Draws one worker in the grid, as a card, a tile or a single symbol, depending on the grid's level of detail.
 fn draw_cell(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node, grid: Grid) {
     if grid.detail == Detail::Card {
-        card::draw(canvas, area, context, node, FileLines::None);
+        card::draw(canvas, area, context, node, ListedFiles::None);
         return;
     }
     let state = selected_secret_state(context, node);
@@ -297,7 +307,7 @@ fn worker_symbol(context: &DrawContext<'_>, node: &Node, state: Option<FileState
         bad(symbol::BAD)
     } else if let Some(state) = state {
         state.symbol()
-    } else if context.distribution.is_none() {
+    } else if context.selected_secret_files.is_none() {
         // No secret is selected, so the symbol only says that the worker is reachable.
         good(symbol::GOOD)
     } else {
@@ -308,7 +318,7 @@ fn worker_symbol(context: &DrawContext<'_>, node: &Node, state: Option<FileState
 /// The name of a worker, followed by symbols for its files: those of the selected secret, or all if none is selected.
 fn tile_text(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
     let file_counts = context.model.states.files_of_node(&node.id);
-    let dots = match &context.distribution {
+    let dots = match &context.selected_secret_files {
         Some(distribution) => files::state_symbols(distribution.files_on(&node.id), MAX_TILE_DOTS),
         None if file_counts.total() > 0 => {
             let is_rotating = false;
@@ -328,7 +338,7 @@ fn tile_text(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
 /// Draws the lines below a worker's name on a tile, such as `v4 in 2 files`. They count the files of the selected
 /// secret by version, since a tile is too small to name the tasks.
 fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node) {
-    let Some(distribution) = &context.distribution else { return };
+    let Some(distribution) = &context.selected_secret_files else { return };
     let mut count_by_version: BTreeMap<u32, usize> = BTreeMap::new();
     for file in distribution.files_on(&node.id).iter().filter(|file| file.is_in_memory()) {
         *count_by_version.entry(file.file_record.version).or_default() += 1;
@@ -369,7 +379,7 @@ fn count_by_state(context: &DrawContext<'_>, workers: &[&Node]) -> Vec<Total> {
     let states: Vec<Option<FileState>> = reachable_workers.map(|node| selected_secret_state(context, node)).collect();
     let mut totals =
         vec![Total { symbol: bad(symbol::BAD), count: workers.len() - states.len(), label: "unreachable" }];
-    let Some(distribution) = &context.distribution else { return totals };
+    let Some(distribution) = &context.selected_secret_files else { return totals };
 
     for (state, label) in [
         (FileState::MustBeErased, "must erase it"),

@@ -64,6 +64,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
 
     // Measure the confirmation field and the command lines first, because the form and the plan get the rest.
     let max_commands = if area.height >= MIN_HEIGHT_FOR_ALL_COMMANDS { MAX_COMMANDS } else { 1 };
+    // `options.advice` adds options such as `--context prod` to the commands, so that they reach this cluster.
     let commands = command_lines(page, &model.options.advice, width, max_commands);
     let prompt = confirmation_prompt(page, width);
     let prompt_height = confirmation_height(&prompt, width);
@@ -116,8 +117,8 @@ fn destroys(plan: &v1::Plan) -> bool {
     plan.steps.iter().any(|step| matches!(step.action(), PlanAction::Destroy | PlanAction::WriteOff))
 }
 
-/// Draws the scrollable plan of what will happen, and its one-line verdict, which does not scroll. Records in the
-/// geometry how far the plan can be scrolled. Returns the y coordinate below the plan.
+/// Draws the scrollable plan of what will happen, and its verdict: one line, which does not scroll, on whether the
+/// operation can go ahead. Records how far the plan can be scrolled. Returns the y coordinate below the plan.
 fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
     // The verdict normally goes into the plan's title line. But there is no such line if the page has no form above the
     // plan, or for a revocation, which has headings of its own. The verdict then goes below the plan.
@@ -141,7 +142,7 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
     let visible_count = if lines.len() <= full_height {
         lines.len()
     } else if page.top == 0 {
-        unscrolled_height(summary_len, scroll_height)
+        height_before_scrolling(summary_len, scroll_height)
     } else {
         scroll_height
     };
@@ -175,14 +176,15 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
 /// Returns how many lines of an overlong plan are shown before the user scrolls. `summary_len` is the number of lines
 /// before the details. Only a few details are included, because hundreds of names would push the verdict far away from
 /// the summary.
-fn unscrolled_height(summary_len: usize, max_height: usize) -> usize {
+fn height_before_scrolling(summary_len: usize, max_height: usize) -> usize {
     let details_fit = summary_len + MIN_INITIAL_DETAILS <= max_height;
     let details_len = if details_fit { MAX_INITIAL_DETAILS } else { 0 };
     max_height.min(summary_len + details_len)
 }
 
-/// Returns the shell commands that are equivalent to the operation on this page, wrapped to `width`. If there are more
-/// than `max_commands`, a last line says how many are omitted.
+/// Returns the shell commands that are equivalent to the operation on this page, wrapped to `width`. `advice` adds the
+/// options that select the cluster, such as `--context prod`. If there are more than `max_commands`, a last line says
+/// how many are omitted.
 fn command_lines(page: &OperationPage, advice: &Advice, width: usize, max_commands: usize) -> Vec<Text> {
     if !page.has_command_line() {
         return Vec::new();
@@ -382,8 +384,8 @@ fn field_hint(model: &Model, page: &OperationPage, field: &Field, is_focused: bo
 /// does not take a path, or if nothing is known about it.
 fn path_hint(page: &OperationPage, field: &Field, path: &str) -> Option<Text> {
     let must_be_new = *field.path.as_ref()? == PathUse::New;
-    let PathInfo { file, names: completions } = page.path_info(path)?;
-    match file {
+    let PathInfo { file: existing_file, names: completions } = page.path_info(path)?;
+    match existing_file {
         Ok(_) if must_be_new => Some(bad(symbol::BAD) + plain(" already exists")),
         Ok(description) => Some(good(symbol::GOOD) + plain(format!(" {description}"))),
         Err(_) if completions.is_empty() => None,

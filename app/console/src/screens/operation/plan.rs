@@ -71,7 +71,7 @@ pub fn lay_out(page: &OperationPage, width: usize, height: usize) -> Layout {
         details.extend([Text::default(), strong("In detail")]);
         details.extend(step_lines(steps.details.iter().collect(), loss_heading(page), width));
     }
-    details.extend(counted_names(&steps.counting_lines, width));
+    details.extend(names_behind_counts(&steps.counting_lines, width));
 
     let main_steps = steps.lines.iter().collect();
     let (verdict, mut parts) = if plan.plan.revoked.is_empty() {
@@ -169,8 +169,8 @@ fn change_parts(
     parts
 }
 
-/// Returns the plan's one-line verdict if it fits beside the title. Otherwise it would be cut there, so it is wrapped
-/// and inserted at the start of `parts` instead, and an empty text is returned.
+/// Returns the verdict, the sentence on whether the operation can go ahead, if it fits beside the title. Otherwise
+/// wraps it, inserts it at the start of `parts`, and returns an empty text.
 fn place_verdict(page: &OperationPage, overview: &Overview, parts: &mut [Part], width: usize, height: usize) -> Text {
     let (level, sentence) = verdict(page, overview);
     let verdict = level_marker(level) + plain(format!(" {sentence}"));
@@ -182,14 +182,13 @@ fn place_verdict(page: &OperationPage, overview: &Overview, parts: &mut [Part], 
     Text::default()
 }
 
-/// Returns the one-line verdict on the plan, and the level that decides its symbol.
-///
-/// A plan without problems does not always get the green symbol. The symbol is neutral if the cluster has not checked
-/// the plan, or if the operation is so dangerous that the user must type a name to confirm it.
+/// Returns the sentence that says whether the operation can go ahead, and the level that decides its symbol.
 fn verdict<'a>(page: &OperationPage, overview: &'a Overview) -> (CheckLevel, &'a str) {
     let text = &overview.text;
     let changes_nothing = page.operation.as_ref().is_ok_and(|operation| !operation.changes);
     let is_checked = page.plan.as_ref().is_some_and(|plan| plan.plan.is_checked);
+    // `Unspecified` gives a neutral symbol instead of the green one. It is for a plan that the cluster has not checked,
+    // and for an operation so dangerous that the user must type a name to confirm it.
     match text.level {
         CheckLevel::Ok if changes_nothing => (CheckLevel::Ok, "this changes nothing in the cluster"),
         CheckLevel::Ok if !is_checked => (CheckLevel::Unspecified, &text.verdict),
@@ -210,7 +209,7 @@ fn revocation_parts(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, wid
     }
 
     let takes_from_services = steps.iter().any(|step| step.verb == Verb::TakesFrom);
-    let mut parts = vec![step_lines(steps, "STOPS", width), remainder_part(plan, &warnings, width)];
+    let mut parts = vec![step_lines(steps, "STOPS", width), what_will_remain_part(plan, &warnings, width)];
     if takes_from_services {
         let advice = dim("To replace the value without an outage, rotate it instead: ");
         parts.push(vec![advice + key("esc") + dim(", then ") + key("r")]);
@@ -219,7 +218,7 @@ fn revocation_parts(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, wid
 }
 
 /// Lists what a revocation leaves behind, such as backups that contain the value, each with advice.
-fn remainder_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> Part {
+fn what_will_remain_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> Part {
     let mut items: Vec<Text> = warnings.iter().flat_map(|check| check_lines(check, width)).collect();
     let widest_remainder = plan.remains.iter().map(|remainder| plain(&remainder.what).width()).max().unwrap_or(0);
     let indent = (usize::from(MARKER_WIDTH) + widest_remainder + STEP_COLUMN_GAP).min(width / 2);
@@ -240,7 +239,7 @@ fn remainder_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> Part {
 
 /// A step may stand for many objects and give only their number. This lists the names of those objects, under a heading
 /// for each such step.
-fn counted_names(steps: &[PlanLine], width: usize) -> Vec<Text> {
+fn names_behind_counts(steps: &[PlanLine], width: usize) -> Vec<Text> {
     let mut lines = Vec::new();
     for step in steps.iter().filter(|step| !step.names.is_empty()) {
         lines.extend([Text::default(), plain(&step.subject) + dim(":")]);

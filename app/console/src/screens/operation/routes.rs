@@ -57,7 +57,7 @@ impl Columns {
     }
 
     /// Returns the x offset of the vertical line that connects the rows of a secret with several grants.
-    fn stem_x(&self) -> usize {
+    fn junction_x(&self) -> usize {
         self.secret - BRANCH_WIDTH
     }
 }
@@ -70,8 +70,8 @@ fn file_label(route: &Route) -> String {
     if route.pinned == 0 { route.target.clone() } else { format!("{}, pinned to v{}", route.target, route.pinned) }
 }
 
-/// Returns the lines of the diagram of grants. In `routes`, the grants that do not change must come first. If there are
-/// any, all routes must be for the same secret.
+/// Returns the lines of the diagram of grants, with one route for each grant. Unchanged routes must come first. If any
+/// route is unchanged, all routes must be for the same secret.
 ///
 /// If the diagram does not fit into `width`, the changes are described in words instead. Cutting them is not an option,
 /// because the user must be able to read the affected names in full.
@@ -96,7 +96,7 @@ pub fn lines(routes: &[Route], width: usize) -> Vec<Text> {
         for (index, route) in group.iter().enumerate() {
             lines.push(secret_column(route, index, group.len(), &columns) + other_columns(route, &columns));
             if index == 0 && hidden_count > 0 {
-                let branch = plain("").padded(columns.stem_x()) + styled(symbol::BRANCH, Tone::Line);
+                let branch = plain("").padded(columns.junction_x()) + styled(symbol::BRANCH, Tone::Line);
                 lines.push(branch.padded(columns.secret) + dim(format!("{} more", format::number(hidden_count))));
             }
         }
@@ -109,6 +109,7 @@ fn secret_label(route: &Route) -> Text {
     strong(&route.secret) + plain(version)
 }
 
+/// The colour of the line that leads from a secret to a service in the diagram of grants. A route is one such grant.
 fn wire_tone(route: &Route) -> Tone {
     match route.change {
         RouteChange::Unchanged => Tone::Line,
@@ -133,14 +134,15 @@ fn secret_column(route: &Route, index: usize, grant_count: usize, columns: &Colu
     let rule = symbol::RULE;
     if index > 0 {
         let branch = if index + 1 == grant_count { symbol::LAST_BRANCH } else { symbol::BRANCH };
-        return plain("").padded(columns.stem_x()) + styled(format!("{}{rule} ", branch.trim_end()), wire_tone(route));
+        return plain("").padded(columns.junction_x())
+            + styled(format!("{}{rule} ", branch.trim_end()), wire_tone(route));
     }
     let label = secret_label(route);
     if grant_count == 1 {
         return with_wire(label, columns.secret, route);
     }
     let wire_x = label.width() + " ".len();
-    let wire = rule.to_string().repeat(columns.stem_x() - wire_x);
+    let wire = rule.to_string().repeat(columns.junction_x() - wire_x);
     label + styled(format!(" {wire}{}{rule}{rule} ", symbol::BRANCH_DOWN), Tone::Line)
 }
 

@@ -7,7 +7,8 @@ use crate::rows::details::Details;
 use crate::screens::Canvas;
 use crate::widgets::{Text, below, dim, to_u16};
 
-/// Draws the details as a section with a title. Returns the area below it.
+/// Draws the details as a section with a title. Technical properties are left to the page that `d` opens. Returns the
+/// area below the section.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, details: &Details) -> Rect {
     let note = if details.has_technical() { dim("d shows more") } else { Text::default() };
     let inner = canvas.section(area, &details.title, note);

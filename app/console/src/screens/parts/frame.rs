@@ -90,6 +90,7 @@ fn status_items(model: &Model, is_wide: bool) -> Vec<Text> {
         [(Severity::Failure, symbol::BAD, Tone::Bad), (Severity::Warning, symbol::WARNING, Tone::Warning)]
     {
         let problems = model.problems.iter().filter(|problem| problem.severity == severity);
+        // One problem may sum up several findings.
         let finding_count: usize = problems.map(|problem| problem.finding_count).sum();
         if finding_count > 0 {
             items.push(styled(format!("{symbol} {}", format::number(finding_count)), tone));
@@ -212,8 +213,8 @@ fn level_marker(level: Level) -> Text {
     }
 }
 
-/// Chooses the message for the footer. In order of precedence, that is the latest result, a lost connection, a missing
-/// leader, or a tip in the demo.
+/// Chooses the message for the footer. In order of precedence, that is the result of the user's last action, a lost
+/// connection, a missing leader, or a tip in the demo.
 fn footer_notice(model: &Model) -> Option<Notice> {
     if let Some(result) = result_notice(model) {
         return Some(result);
@@ -243,6 +244,7 @@ fn result_notice(model: &Model) -> Option<Notice> {
     {
         let marker = match change.level {
             Some(level) => level_marker(level),
+            // The change is still in progress.
             None => accent(symbol::UNDER_WAY),
         };
         return Some(Notice { marker, text: change.text.clone() });
@@ -341,10 +343,12 @@ enum Priority {
     Low,
 }
 
+/// Decides how long a key stays in the key bar when not all keys fit.
 fn key_priority(binding: &Binding, terminal_width: u16) -> Priority {
     match binding.action {
         Action::Menu | Action::Help => Priority::Always,
         Action::Leak | Action::NextTab => Priority::High,
+        // A key is obvious if users try it without being told.
         _ if binding.is_obvious && terminal_width < WIDE => Priority::Low,
         _ => Priority::Normal,
     }

@@ -24,8 +24,8 @@ pub const HEADINGS_HEIGHT: u16 = 1;
 /// The lines above the first row of a table: the title of its section, and its column headings.
 pub const TABLE_HEADER_HEIGHT: u16 = TITLE_HEIGHT + HEADINGS_HEIGHT;
 
-/// In an area with at least this many lines, `stack` always puts blank lines between the parts, even if a list then
-/// shows fewer rows.
+/// In an area with at least this many lines, `split_by_heights` always puts blank lines between the parts, even if a
+/// list then shows fewer rows.
 const MIN_HEIGHT_FOR_FIXED_GAPS: u16 = 30;
 
 /// The height of an optional blank line: 1 if the condition holds, and otherwise 0.
@@ -65,7 +65,7 @@ pub fn line_at(area: Rect, y: u16) -> Rect {
 
 /// Returns the rest of `area` below a section that is `part_height` lines high, skipping one blank line after the
 /// section. If the section is empty, no line is skipped.
-pub fn below_part(area: Rect, part_height: u16) -> Rect {
+pub fn below_section(area: Rect, part_height: u16) -> Rect {
     below(area, part_height + blank_line_if(part_height > 0))
 }
 
@@ -103,13 +103,13 @@ pub struct Height {
 impl Height {
     /// Asks for at least `required` lines, and for up to `preferred` lines if there is room. If `required` is the
     /// larger of the two, `preferred` still limits the height.
-    pub fn new(required: u16, preferred: u16) -> Self {
+    pub fn between(required: u16, preferred: u16) -> Self {
         Self { required, preferred }
     }
 
     /// A part that needs all of its lines, and has no use for more.
     pub fn exact(lines: u16) -> Self {
-        Self::new(lines, lines)
+        Self::between(lines, lines)
     }
 }
 
@@ -117,7 +117,7 @@ impl Height {
 ///
 /// Blank lines separate the parts if the area is tall, or if every part can still have its preferred height. A part
 /// that gets no lines has no blank line after it.
-pub fn stack<const N: usize>(area: Rect, parts: [Height; N]) -> [Rect; N] {
+pub fn split_by_heights<const N: usize>(area: Rect, parts: [Height; N]) -> [Rect; N] {
     let preferred_total: u16 = parts.iter().fold(0, |sum, part| sum.saturating_add(part.preferred));
     let visible_count = parts.iter().filter(|part| part.preferred > 0).count();
     let gap_count = to_u16(visible_count.saturating_sub(1));
@@ -221,10 +221,11 @@ mod tests {
 
     #[test]
     fn every_part_gets_its_required_rows_before_any_part_gets_more() {
-        let heights = |height, parts| stack(Rect::new(0, 2, 80, height), parts).map(|part| (part.y, part.height));
-        assert_eq!(heights(20, [Height::new(3, 5), Height::new(2, 4)]), [(2, 5), (8, 4)]);
-        assert_eq!(heights(8, [Height::new(3, 50), Height::new(2, 4)]), [(2, 5), (7, 3)]);
-        assert_eq!(heights(4, [Height::new(3, 5), Height::new(3, 4)]), [(2, 3), (5, 1)]);
-        assert_eq!(heights(0, [Height::new(3, 5), Height::new(3, 4)]), [(2, 0), (2, 0)]);
+        let heights =
+            |height, parts| split_by_heights(Rect::new(0, 2, 80, height), parts).map(|part| (part.y, part.height));
+        assert_eq!(heights(20, [Height::between(3, 5), Height::between(2, 4)]), [(2, 5), (8, 4)]);
+        assert_eq!(heights(8, [Height::between(3, 50), Height::between(2, 4)]), [(2, 5), (7, 3)]);
+        assert_eq!(heights(4, [Height::between(3, 5), Height::between(3, 4)]), [(2, 3), (5, 1)]);
+        assert_eq!(heights(0, [Height::between(3, 5), Height::between(3, 4)]), [(2, 0), (2, 0)]);
     }
 }

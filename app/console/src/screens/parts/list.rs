@@ -186,9 +186,9 @@ pub fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId,
     let rows: Vec<Vec<Text>> = lines.iter().map(|line| line_cells(list, table, tree, line, area.width)).collect();
     let options = table::Options {
         previous_widths: &list.viewport.columns.widths,
-        skip: list.skipped_columns,
+        scrolled_columns: list.skipped_columns,
         hidden: &hidden_columns,
-        is_linked: table.is_linked,
+        connects_cells: table.is_linked,
     };
     let column_layout = table::draw_with(canvas, area, &table.columns, &rows, options);
     let viewport = canvas.geometry.viewport(id, list);

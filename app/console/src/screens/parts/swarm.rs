@@ -10,7 +10,7 @@ use crate::widgets::{Text, dim, table};
 /// The height that the table asks for. An empty table is not drawn.
 pub fn height(rows: &[Vec<Text>]) -> Height {
     let preferred = if rows.is_empty() { 0 } else { table_height(rows.len()) };
-    Height::new(table_height(1), preferred)
+    Height::between(table_height(1), preferred)
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, rows: &[Vec<Text>]) {

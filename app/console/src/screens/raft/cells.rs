@@ -24,11 +24,11 @@ const MAX_EARLIER_WIDTH: u16 = 16;
 pub struct Window {
     pub indexes: RangeInclusive<u64>,
     /// The x coordinate at which the bar for the earlier entries begins.
-    pub earlier_x: u16,
+    pub earlier_bar_x: u16,
     /// The width of the bar for the earlier entries. It is 0 if the whole log fits into the window.
-    pub earlier_width: u16,
+    pub earlier_bar_width: u16,
     /// The horizontal distance from the start of one drawn entry to the start of the next.
-    pitch: u16,
+    cell_distance: u16,
 }
 
 impl Window {
@@ -36,13 +36,13 @@ impl Window {
     /// back in steps of half its size until it contains that entry.
     pub fn new(x: u16, width: u16, newest_index: u64, selected_index: u64) -> Self {
         let cell_width = if width >= MIN_WIDTH_FOR_WIDE_CELLS { 2 } else { 1 };
-        let pitch = cell_width + CELL_GAP;
-        if newest_index <= u64::from(width / pitch) {
-            return Self { indexes: 1..=newest_index, earlier_x: x, earlier_width: 0, pitch };
+        let cell_distance = cell_width + CELL_GAP;
+        if newest_index <= u64::from(width / cell_distance) {
+            return Self { indexes: 1..=newest_index, earlier_bar_x: x, earlier_bar_width: 0, cell_distance };
         }
 
-        let earlier_width = (width / 8).clamp(MIN_EARLIER_WIDTH, MAX_EARLIER_WIDTH);
-        let cell_count = u64::from(width.saturating_sub(earlier_width + COLUMN_GAP) / pitch).max(1);
+        let earlier_bar_width = (width / 8).clamp(MIN_EARLIER_WIDTH, MAX_EARLIER_WIDTH);
+        let cell_count = u64::from(width.saturating_sub(earlier_bar_width + COLUMN_GAP) / cell_distance).max(1);
         let entries_from_selected_to_newest = newest_index.saturating_sub(selected_index) + 1;
         let min_entries_back = entries_from_selected_to_newest.saturating_sub(cell_count);
         let half_window = cell_count.div_ceil(2);
@@ -50,7 +50,7 @@ impl Window {
         // The log starts at index 1, so a full window cannot end before the index `cell_count`.
         let last_index = newest_index.saturating_sub(entries_back).max(cell_count);
         let first_index = last_index + 1 - cell_count;
-        Self { indexes: first_index..=last_index, earlier_x: x, earlier_width, pitch }
+        Self { indexes: first_index..=last_index, earlier_bar_x: x, earlier_bar_width, cell_distance }
     }
 
     /// Returns the x coordinate at which the log entry with this index is drawn. For an entry outside the window,
@@ -59,9 +59,9 @@ impl Window {
         let first_index = *self.indexes.start();
         let index_after_window = self.indexes.end() + 1;
         let cells_before = u16::try_from(index.clamp(first_index, index_after_window) - first_index).unwrap_or(0);
-        let gap = if self.earlier_width == 0 { 0 } else { COLUMN_GAP };
-        let first_cell_x = self.earlier_x + self.earlier_width + gap;
-        first_cell_x + cells_before * self.pitch
+        let gap = if self.earlier_bar_width == 0 { 0 } else { COLUMN_GAP };
+        let first_cell_x = self.earlier_bar_x + self.earlier_bar_width + gap;
+        first_cell_x + cells_before * self.cell_distance
     }
 
     /// Returns the x coordinate just after the last drawn entry and the gap that follows it.
@@ -70,12 +70,12 @@ impl Window {
     }
 
     /// Returns the number of log entries that are older than the window.
-    pub fn earlier_count(&self) -> u64 {
+    pub fn earlier_entry_count(&self) -> u64 {
         self.indexes.start() - 1
     }
 
     pub fn cell_width(&self) -> usize {
-        usize::from(self.pitch - CELL_GAP)
+        usize::from(self.cell_distance - CELL_GAP)
     }
 
     pub fn cell(&self, logs: &Logs<'_>, log: &Log<'_>, index: u64) -> Text {
@@ -85,10 +85,10 @@ impl Window {
     /// Returns the bar that condenses one manager's log entries from before the window. Each character of the bar
     /// stands for an equal share of those entries, and shows the state of the last entry in that share.
     pub fn earlier_bar(&self, logs: &Logs<'_>, log: &Log<'_>) -> Text {
-        let width = u64::from(self.earlier_width).min(self.earlier_count());
+        let width = u64::from(self.earlier_bar_width).min(self.earlier_entry_count());
         let mut bar = Text::default();
         for column in 1..=width {
-            let last_index = column * self.earlier_count() / width;
+            let last_index = column * self.earlier_entry_count() / width;
             bar = bar + entry_cell(logs, log, last_index, 1);
         }
         bar
@@ -102,7 +102,7 @@ impl Window {
         for term_indexes in indexes.chunk_by(|a, b| logs.term(*a) == logs.term(*b)) {
             let first_index = term_indexes[0];
             let Some(term) = logs.term(first_index) else { continue };
-            let width = to_u16(term_indexes.len()) * self.pitch - CELL_GAP;
+            let width = to_u16(term_indexes.len()) * self.cell_distance - CELL_GAP;
             headings.push((self.x(first_index), styled(term_heading(term, width.into()), term_tone(Some(term)))));
         }
         headings
@@ -124,8 +124,8 @@ fn entry_cell(logs: &Logs<'_>, log: &Log<'_>, index: u64, width: usize) -> Text 
     slot_cell(logs.slot(log, index), logs.term_of(log, index), width)
 }
 
-/// Returns the symbol for a log entry in the state `slot`, repeated to `width`. Committed and uncommitted entries have
-/// the colour of their Raft term.
+/// Returns the symbol for a log entry, repeated to `width`. `slot` is the entry's state in one manager's log. Committed
+/// and uncommitted entries have the colour of their Raft term.
 pub fn slot_cell(slot: Slot, term: Option<u64>, width: usize) -> Text {
     let (symbol, tone) = match slot {
         Slot::Snapshot => (symbol::SNAPSHOT, Tone::Line),

@@ -16,6 +16,7 @@ use crate::widgets::{Text, dim, key, strong, styled};
 /// number.
 const MAX_NAMED_MANAGERS: usize = 2;
 
+/// Describes the selected entry of the Raft log, or else the newest, by the audit records that it has produced.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>, has_focus: bool) {
     let index = entries::selected_index(model).unwrap_or(logs.newest);
     let term = match logs.term(index) {
@@ -66,7 +67,8 @@ fn encryption_note(width: usize) -> Text {
     dim(text) + key_hint
 }
 
-/// Says which managers have the entry with this index.
+/// Says which managers have the entry with this index. If none has, it is abandoned: its leader was replaced before it
+/// could commit the entry.
 fn holders_note(logs: &Logs<'_>, index: u64) -> String {
     let names: Vec<&str> = logs.holders(index).map(|log| log.manager.node.hostname.as_str()).collect();
     match names.len() {

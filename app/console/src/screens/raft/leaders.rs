@@ -114,7 +114,7 @@ fn draw_elections(canvas: &mut Canvas<'_>, area: Rect, model: &Model, terms: &[L
 struct Timeline<'a> {
     terms: &'a [LeaderTerm],
     /// The x coordinate at which each term starts, followed by the x coordinate just after the end of the time line.
-    edges: Vec<u16>,
+    term_edges_x: Vec<u16>,
     now_ms: i64,
 }
 
@@ -127,24 +127,24 @@ impl<'a> Timeline<'a> {
         let start_ms = terms.first()?.from_ms;
         let proportional_width = width - to_u16(terms.len()) * MIN_TERM_WIDTH;
 
-        let mut edges = Vec::new();
+        let mut term_edges_x = Vec::new();
         for (index, term) in terms.iter().enumerate() {
             let fixed_offset = to_u16(index) * MIN_TERM_WIDTH;
             let proportional_offset = scale_to_columns(term.from_ms - start_ms, now_ms - start_ms, proportional_width);
-            edges.push(x + fixed_offset + proportional_offset);
+            term_edges_x.push(x + fixed_offset + proportional_offset);
         }
-        edges.push(x + width);
+        term_edges_x.push(x + width);
         // The times of the elections come from the clocks of different managers, so they may be out of order.
-        edges.sort_unstable();
-        Some(Self { terms, edges, now_ms })
+        term_edges_x.sort_unstable();
+        Some(Self { terms, term_edges_x, now_ms })
     }
 
     fn start_x(&self) -> u16 {
-        self.edges[0]
+        self.term_edges_x[0]
     }
 
     fn end_x(&self) -> u16 {
-        self.edges[self.terms.len()]
+        self.term_edges_x[self.terms.len()]
     }
 
     /// Returns the x coordinate of the time `at_ms` on the time line.
@@ -155,9 +155,9 @@ impl<'a> Timeline<'a> {
             Some(next_term) => next_term.from_ms,
             None => self.now_ms,
         };
-        let term_width = self.edges[index + 1] - self.edges[index];
+        let term_width = self.term_edges_x[index + 1] - self.term_edges_x[index];
         let last_column = term_width.saturating_sub(1);
-        self.edges[index] + scale_to_columns(at_ms - from_ms, until_ms - from_ms, last_column)
+        self.term_edges_x[index] + scale_to_columns(at_ms - from_ms, until_ms - from_ms, last_column)
     }
 
     /// Returns the x coordinate from which an unreachable manager's time line is drawn dashed.
@@ -191,7 +191,7 @@ impl<'a> Timeline<'a> {
     fn draw_term(&self, canvas: &mut Canvas<'_>, y: u16, index: usize) {
         let term = &self.terms[index];
         let tone = term_tone(Some(term.term));
-        let first_x = self.edges[index];
+        let first_x = self.term_edges_x[index];
         let last_x = match term.until_ms {
             Some(until_ms) => self.x_at(until_ms).max(first_x + 1),
             None => self.end_x() - 1,
@@ -222,7 +222,7 @@ impl<'a> Timeline<'a> {
     fn draw_axis(&self, canvas: &mut Canvas<'_>, y: u16) {
         let mut occupied_from_x =
             canvas.text_right_aligned((self.start_x(), y), self.end_x() - self.start_x(), dim(" now"));
-        for (term, x) in self.terms.iter().zip(&self.edges).rev() {
+        for (term, x) in self.terms.iter().zip(&self.term_edges_x).rev() {
             let time = time::clock_or_day(self.now_ms, term.from_ms);
             if x + to_u16(time.len()) <= occupied_from_x {
                 // The label starts one column early, so that the time after its leading space is at `x`.

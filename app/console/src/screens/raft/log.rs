@@ -66,6 +66,8 @@ impl Density {
     }
 }
 
+/// Draws the managers' Raft logs one below the other. A window of entries is drawn cell by cell, and all entries before
+/// it are condensed into a bar on its left.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>, density: Density) {
     const WIDEST_CELL: usize = 2;
 
@@ -99,8 +101,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
     let window = fit_window(inner, logs, user_selection.unwrap_or(logs.newest));
     draw_headings(canvas, inner.y, logs, &window);
     if let Some(index) = selected_index {
-        let is_before_window = index <= window.earlier_count();
-        let last_bar_x = window.earlier_x + window.earlier_width - 1;
+        let is_before_window = index <= window.earlier_entry_count();
+        let last_bar_x = window.earlier_bar_x + window.earlier_bar_width - 1;
         let arrow_x = if is_before_window { last_bar_x } else { window.x(index) };
         canvas.text((arrow_x, inner.y + HEADINGS_HEIGHT), 1, strong(symbol::DOWN));
     }
@@ -141,15 +143,16 @@ fn last_index_width(logs: &Logs<'_>) -> u16 {
     to_u16(format::number(logs.newest).len()) + 1
 }
 
-/// Draws the headings above the logs: how many entries come before the window, and the Raft term of those in it.
+/// Draws the headings above the logs: the Raft terms of the entries that are drawn one by one (`window`), and the
+/// number of earlier entries, which are condensed into a bar.
 fn draw_headings(canvas: &mut Canvas<'_>, y: u16, logs: &Logs<'_>, window: &Window) {
-    if window.earlier_count() > 0 {
+    if window.earlier_entry_count() > 0 {
         // The heading `N earlier` may be wider than the bar below it. It then extends to the left, into the free space
         // above the managers' names.
-        let heading = dim(format!("{} earlier", format::number(window.earlier_count())));
-        let bar_end = window.earlier_x + window.earlier_width;
-        let width = to_u16(heading.width()).max(window.earlier_width).min(MIN_NAME_WIDTH).min(bar_end);
-        let heading_x = window.earlier_x.min(bar_end - width);
+        let heading = dim(format!("{} earlier", format::number(window.earlier_entry_count())));
+        let bar_end = window.earlier_bar_x + window.earlier_bar_width;
+        let width = to_u16(heading.width()).max(window.earlier_bar_width).min(MIN_NAME_WIDTH).min(bar_end);
+        let heading_x = window.earlier_bar_x.min(bar_end - width);
         canvas.text((heading_x, y), width, heading);
     }
     for (x, heading) in window.term_headings(logs) {
@@ -178,7 +181,8 @@ fn draw_managers(
         draw_manager(canvas, manager_area, logs, log, window);
         draw_remarks(canvas, below(manager_area, LOG_LINE_HEIGHT), window, remarks(model, logs, log));
         if selected == Some(index) && list::is_focused(model, ListId::Managers) {
-            let name_end = window.earlier_x - MARGIN;
+            // The name ends where the log begins.
+            let name_end = window.earlier_bar_x - MARGIN;
             canvas.select(Rect { width: name_end - area.x, height: LOG_LINE_HEIGHT, ..manager_area });
         }
         // All managers are drawn even if the user has set a filter, because their logs are meant to be compared. A
@@ -192,7 +196,7 @@ fn draw_managers(
 /// Draws a manager's name with its role below it, the cells of its log, and its last index.
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>, log: &Log<'_>, window: &Window) {
     let name_x = area.x + MARGIN;
-    let name_width = window.earlier_x.saturating_sub(name_x + MARGIN);
+    let name_width = window.earlier_bar_x.saturating_sub(name_x + MARGIN);
     canvas.text((name_x, area.y), name_width, manager_name(&log.manager));
     if area.height > LOG_LINE_HEIGHT {
         let role_position = (name_x + MARKER_WIDTH, area.y + LOG_LINE_HEIGHT);
@@ -200,10 +204,10 @@ fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, logs: &Logs<'_>, log: &Log<
     }
 
     let Some(last_index) = log.last_index() else {
-        canvas.text((window.earlier_x, area.y), window.right() - window.earlier_x, dim("its log is unknown"));
+        canvas.text((window.earlier_bar_x, area.y), window.right() - window.earlier_bar_x, dim("its log is unknown"));
         return;
     };
-    canvas.text((window.earlier_x, area.y), window.earlier_width, window.earlier_bar(logs, log));
+    canvas.text((window.earlier_bar_x, area.y), window.earlier_bar_width, window.earlier_bar(logs, log));
     for index in window.indexes.clone() {
         canvas.text((window.x(index), area.y), area.width, window.cell(logs, log, index));
     }
@@ -268,7 +272,7 @@ fn entry_count(count: u64) -> String {
 fn draw_remarks(canvas: &mut Canvas<'_>, area: Rect, window: &Window, remarks: Vec<Text>) {
     const SEPARATOR: &str = "; ";
 
-    let x = window.earlier_x;
+    let x = window.earlier_bar_x;
     let full_width = width_from(area, x);
     let line_width = if area.height == 1 { full_width } else { (window.right() - x).saturating_sub(COLUMN_GAP) };
     let mut lines: Vec<Text> = Vec::new();

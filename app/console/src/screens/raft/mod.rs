@@ -10,7 +10,7 @@ use ratatui::layout::Rect;
 use wardroom_view::Capabilities;
 
 use super::Canvas;
-use super::parts::layout::{Height, TITLE_HEIGHT, blank_line_if, from_line, stack, table_height};
+use super::parts::layout::{Height, TITLE_HEIGHT, blank_line_if, from_line, split_by_heights, table_height};
 use super::parts::list;
 use crate::model::{Link, ListId, Model};
 use crate::rows::lists::cluster::raft::fault_tolerance;
@@ -33,7 +33,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     } else if model.link == Link::Live {
         // Without a leader, the console's data counts as stale and is drawn dimmed. But the managers still report their
         // logs, so this screen is up to date and keeps its colours.
-        canvas.unfaded(|canvas| draw_with_logs(canvas, area, model, &logs));
+        canvas.without_dimming(|canvas| draw_with_logs(canvas, area, model, &logs));
     } else {
         draw_with_logs(canvas, area, model, &logs);
     }
@@ -52,12 +52,12 @@ fn draw_with_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Log
     let disks_height = table_height(logs.all.len());
     let height_above_disks = log_height + entry_height + manager_count + LEADERS_AND_GAPS_HEIGHT;
     let has_disks = height_above_disks + disks_height <= area.height;
-    let [log_area, entry_area, leaders_area, disks_area] = stack(
+    let [log_area, entry_area, leaders_area, disks_area] = split_by_heights(
         area,
         [
             Height::exact(log_height),
             Height::exact(entry_height),
-            Height::new(MIN_SECTION_HEIGHT, leaders::height(model, manager_count, is_spacious)),
+            Height::between(MIN_SECTION_HEIGHT, leaders::height(model, manager_count, is_spacious)),
             Height::exact(if has_disks { disks_height } else { 0 }),
         ],
     );
@@ -96,9 +96,9 @@ fn choose_density(area: Rect, manager_count: u16) -> Density {
 /// Draws the Raft screen when no manager's log is known, with just the managers and the recent changes. That is always
 /// the case on a Docker Swarm, which reports only the roles of its managers.
 fn draw_without_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let managers_height = Height::new(table_height(1), list::full_height(model, ListId::Managers));
+    let managers_height = Height::between(table_height(1), list::full_height(model, ListId::Managers));
     let [managers_area, log_area, changes_area] =
-        stack(area, [managers_height, Height::exact(MIN_SECTION_HEIGHT), Height::new(0, area.height)]);
+        split_by_heights(area, [managers_height, Height::exact(MIN_SECTION_HEIGHT), Height::between(0, area.height)]);
     list::draw(canvas, managers_area, model, ListId::Managers, "Managers", fault_tolerance(&model.cluster));
 
     let reason = if Capabilities::of(&model.cluster).reports_raft_log {
