@@ -20,7 +20,7 @@ const MINUTES_PER_HOUR: usize = 60;
 const DELIVERIES_MAX: usize = 200;
 
 /// One count for each minute, with the current minute last. A count is `None` if nothing is known about that minute.
-pub type Minutes = Vec<Option<u32>>;
+pub type CountsPerMinute = Vec<Option<u32>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Event {
@@ -75,9 +75,9 @@ struct Restart {
 #[derive(Debug, Default)]
 struct EventCounts {
     /// The counts by service id or node id, for the services and nodes that had at least one event.
-    by_object: BTreeMap<String, [Minutes; 2]>,
+    by_object: BTreeMap<String, [CountsPerMinute; 2]>,
     /// The counts to use for a service or node that is not in `by_object`: zero for each minute that we know about.
-    without_events: [Minutes; 2],
+    without_events: [CountsPerMinute; 2],
 }
 
 impl EventCounts {
@@ -192,7 +192,7 @@ impl Activity {
     }
 
     /// Returns the times in the last hour at which this task, or another task of the same replica, failed.
-    pub fn failures_in_slot(&self, task: &Task) -> impl Iterator<Item = i64> {
+    pub fn failure_times_of_replica(&self, task: &Task) -> impl Iterator<Item = i64> {
         self.failures
             .values()
             .filter(|failure| failure.task == task.name && failure.service_id == task.service_id)
@@ -245,7 +245,7 @@ impl Activity {
     }
 
     /// Returns how often the event happened to a service or node in each minute of the last hour.
-    pub fn counts_per_minute(&self, object_id: &str, event: Event) -> &Minutes {
+    pub fn counts_per_minute(&self, object_id: &str, event: Event) -> &CountsPerMinute {
         let counts = self.counts.by_object.get(object_id).unwrap_or(&self.counts.without_events);
         &counts[event as usize]
     }
@@ -276,7 +276,7 @@ fn slot_key(task: &Task) -> (&str, &str) {
 }
 
 /// Returns the counts for an hour without events. The minutes before `since_ms` are unknown, so they are `None`.
-fn zero_counts_since(since_ms: i64, now_ms: i64) -> Minutes {
+fn zero_counts_since(since_ms: i64, now_ms: i64) -> CountsPerMinute {
     let observed_minutes = usize::try_from(now_ms.saturating_sub(since_ms) / MINUTE_MS).unwrap_or(0);
     (0..MINUTES_PER_HOUR)
         .rev()

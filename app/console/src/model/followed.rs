@@ -33,7 +33,7 @@ pub struct FollowedChanges {
 #[derive(Debug)]
 struct FollowedChange {
     /// The change and its Raft index. `None` if the change was already complete when its command ended.
-    accepted: Option<(u64, Change)>,
+    awaited_change: Option<(u64, Change)>,
     verdict: Verdict,
     /// The latest description of the progress. The change is stalled if this stays the same for too long.
     progress_text: String,
@@ -108,19 +108,21 @@ impl FollowedChanges {
     /// Whether this is a change to a single service whose success message is still on the screen.
     fn may_still_fail(&self, now_ms: i64) -> bool {
         let is_one_service =
-            matches!(self.changes[..], [FollowedChange { accepted: Some((_, Change::Service { .. })), .. }]);
+            matches!(self.changes[..], [FollowedChange { awaited_change: Some((_, Change::Service { .. })), .. }]);
         is_one_service && self.level == Some(Level::Good) && self.is_visible(now_ms)
     }
 }
 
 impl FollowedChange {
+    /// Starts from the outcome of a command. A change that the cluster has only accepted must be followed until it
+    /// takes effect. Every other outcome is already final.
     fn new(outcome: Outcome, now_ms: i64) -> Self {
-        let (accepted, verdict) = match outcome {
+        let (awaited_change, verdict) = match outcome {
             Outcome::Accepted(index, change) => (Some((index, change)), Verdict::accepted()),
             Outcome::Done(text) | Outcome::Created(_, text) => (None, Verdict::done(text)),
             Outcome::RunnerToken(_) | Outcome::Leaks(_) | Outcome::Locked(_) => (None, Verdict::done("done")),
         };
-        Self { accepted, verdict, progress_text: String::new(), progressed_at_ms: now_ms }
+        Self { awaited_change, verdict, progress_text: String::new(), progressed_at_ms: now_ms }
     }
 
     fn has_ended(&self) -> bool {
@@ -128,13 +130,13 @@ impl FollowedChange {
     }
 
     fn needs_records(&self, view: &ClusterView) -> bool {
-        self.accepted.as_ref().is_some_and(|(_, change)| verdict::needs_records(change, view))
+        self.awaited_change.as_ref().is_some_and(|(_, change)| verdict::needs_records(change, view))
     }
 
     /// Recomputes the change's progress or result from the current view of the cluster. If the progress has not moved
     /// for too long, the change is reported as stalled.
     fn update_verdict(&mut self, inputs: &VerdictInputs<'_>, has_records: bool) {
-        let Some((index, change)) = &self.accepted else { return };
+        let Some((index, change)) = &self.awaited_change else { return };
         let mut verdict = Verdict::of(change, *index, inputs);
 
         if let State::UnderWay { patience: stall_timeout } = verdict.state {
@@ -168,8 +170,8 @@ impl FollowedChange {
         }
     }
 
-    /// Returns the change's progress or result and its warnings as one line. Notes of the level `Note` are included
-    /// only after a failure.
+    /// Returns the change's progress or result and its warnings as one line. After a failure, the line also has the
+    /// notes that are less urgent than a warning, except for purely informational ones.
     fn text(&self) -> String {
         let notes = self.verdict.notes.iter().filter(|note| match note.level {
             NoteLevel::Warning => true,
@@ -213,7 +215,7 @@ fn summarize(changes: &[FollowedChange]) -> (Option<Level>, String) {
         let texts: Vec<String> = changes.iter().map(FollowedChange::text).collect();
         return (Some(Level::Good), texts.join("; "));
     }
-    let text = match &changes[0].accepted {
+    let text = match &changes[0].awaited_change {
         Some((_, Change::Rotation { .. })) => format!("{total} rotations are done"),
         Some((_, Change::Erasure { .. })) => format!("{total} secrets are revoked"),
         Some((_, Change::Service { .. })) => format!("{total} services are running normally"),

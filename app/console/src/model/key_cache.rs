@@ -10,7 +10,7 @@ pub struct KeyCache {
     /// the number of those keys.
     pub version_keys: usize,
     /// The number of secrets that have a current value. Configs are not secret, so they do not count.
-    pub secrets: usize,
+    pub secret_count: usize,
     /// Whether the current unlock key was last handed out in one piece or split into shares, according to the audit
     /// log.
     pub unlock_key_form: Option<UnlockKeyForm>,
@@ -22,15 +22,15 @@ pub struct KeyCache {
 /// One "what if this is stolen" row on the Keys screen: the item, the secrets it would expose, and what to do about it.
 #[derive(Debug)]
 pub struct Theft {
-    pub item: Item,
+    pub item: StolenItem,
     pub name: String,
     pub opens: Opens,
     pub reason: String,
-    pub fix: Fix,
+    pub fix: TheftAdvice,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Item {
+pub enum StolenItem {
     Disk,
     UnlockKey,
     DiskAndKey,
@@ -56,7 +56,7 @@ pub enum Opens {
 }
 
 #[derive(Debug)]
-pub struct Fix {
+pub struct TheftAdvice {
     /// Whether the steps help only if they are taken before the theft, as opposed to repairing the damage afterwards.
     pub is_preventive: bool,
     pub steps: &'static str,

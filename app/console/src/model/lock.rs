@@ -69,7 +69,7 @@ impl UnlockScreen {
             self.retry_at_ms = deadline_ms;
         }
 
-        let has_status_changed = self.status.as_ref().map(without_wait) != Some(without_wait(&status));
+        let has_status_changed = self.status.as_ref().map(without_wait_time) != Some(without_wait_time(&status));
         self.status = Some(status);
         has_deadline_moved || has_status_changed
     }
@@ -103,7 +103,7 @@ impl UnlockScreen {
 }
 
 /// Returns the status without its remaining wait time, which differs in every report.
-fn without_wait(status: &LockStatus) -> LockStatus {
+fn without_wait_time(status: &LockStatus) -> LockStatus {
     LockStatus { wait_ms: 0, ..status.clone() }
 }
 

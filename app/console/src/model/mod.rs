@@ -257,6 +257,7 @@ impl Model {
         Self { address: address.to_owned(), terminal: size, size, now_ms, rebuild, dirty, ..Self::default() }
     }
 
+    /// Applies the start-up options, and derives from them whether this session may change the cluster.
     pub fn with_options(self, options: TuiOptions) -> Self {
         let is_viewer = options.myself.as_ref().is_some_and(|myself| myself.role == "viewer");
         let access = if options.read_only {
@@ -458,8 +459,8 @@ impl Model {
         self.states.added_secrets.clear();
     }
 
-    /// Requests a full rebuild of the rows if a filter has searched only part of its list. While the user types a
-    /// filter, the search stops after one screenful to stay fast.
+    /// Requests a full rebuild of the rows if a filter has searched only part of its list, or is about to. While the
+    /// user types a filter, the search stops after one screenful to stay fast.
     pub fn finish_search(&mut self) {
         let has_partial_list = self.screen().lists().iter().any(|id| self.list(*id).is_some_and(|list| list.has_more));
         if has_partial_list || matches!(self.rebuild, Rebuild::Filter(_)) {

@@ -19,7 +19,7 @@ pub struct ScreenCache {
     pub map: super::map::MapCache,
     pub environments: Environments,
     /// The secrets that get their values from each external source, by the source's name in lower case.
-    pub followers: BTreeMap<String, Followers>,
+    pub secrets_by_source: BTreeMap<String, SourcedSecrets>,
     pub stacks: BTreeMap<String, Stack>,
     pub grants: GrantIndex,
     pub calendar: Calendar,
@@ -31,7 +31,7 @@ pub struct ScreenCache {
     /// When each node recently went down or came back, by hostname, newest first.
     pub outages: BTreeMap<String, Vec<NodeChange>>,
     /// When each node's availability (active, paused or drained) was recently changed, by hostname, newest first.
-    pub drains: BTreeMap<String, Vec<NodeChange>>,
+    pub availability_changes: BTreeMap<String, Vec<NodeChange>>,
     pub audit: AuditIndex,
     /// The number of audit records in each bar of the audit chart, by the start time of the bar.
     pub audit_counts: BTreeMap<i64, AuditCount>,
@@ -39,16 +39,16 @@ pub struct ScreenCache {
     /// For the leak screen: who had the leaked value, and the steps that make it useless.
     pub exposure: Option<Exposure>,
     /// The id of the secret that the leak screen reports on. `None` if that secret has been removed.
-    pub leaked_id: Option<String>,
+    pub leaked_secret_id: Option<String>,
     /// The problems that revoking the secret has caused for services, as listed on the leak screen.
     pub disruptions: Vec<FollowUp>,
     pub checklist: Vec<CheckResult>,
     pub keys: KeyCache,
     /// For the Why screen: for each pair of a service and a secret, the explanation of why the service can or cannot
     /// read it.
-    pub whys: Vec<Why>,
+    pub delivery_explanations: Vec<Why>,
     /// For the Backups screen: the revoked values that a backup may still contain.
-    pub revoked: Vec<RevokedValue>,
+    pub revoked_values: Vec<RevokedValue>,
     /// The log entry that the Raft screen has selected automatically. `None` once the user has chosen another one.
     pub followed_entry: Option<u64>,
 }
@@ -115,7 +115,7 @@ impl Environments {
 
 /// The secrets that get their values from one external source, such as a Vault server.
 #[derive(Debug, Default)]
-pub struct Followers {
+pub struct SourcedSecrets {
     /// The ids of the secrets, in the order of their names.
     pub ids: Vec<String>,
     /// The shortest interval at which any of these secrets is checked for a new value in the source. `None` if none of
@@ -138,7 +138,7 @@ pub struct Stack {
 pub struct NodeChange {
     pub at_ms: i64,
     /// Whether the node was down (for an outage) or drained (for a drain) before this change.
-    pub was_unavailable: bool,
+    pub was_in_state: bool,
 }
 
 #[derive(Debug, Default)]

@@ -72,7 +72,7 @@ pub struct Entry {
     /// The size of the current version, or 0 if there is none.
     pub size: u32,
     /// The number of versions that still have a stored value, and therefore a key.
-    pub data_keys: usize,
+    pub version_key_count: usize,
     pub origin: Origin,
     pub due: Option<(i64, Renewal)>,
     pub files: FileCounts,
@@ -109,7 +109,7 @@ impl Entry {
             is_granted: !states.granted_service_names(&secret.id).is_empty(),
             version: secret.current,
             size: current_version.map(|version| version.size).unwrap_or_default(),
-            data_keys: keys::data_key_count(secret),
+            version_key_count: keys::data_key_count(secret),
             origin: Origin::of(secret),
             due: due::secret_due_date(secret),
             files,

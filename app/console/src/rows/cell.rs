@@ -16,7 +16,7 @@ use crate::widgets::{Text, dim, plain, styled};
 #[derive(Clone, Debug)]
 pub struct Cell {
     pub text: Text,
-    value: Option<i64>,
+    sort_value: Option<i64>,
 }
 
 /// What a cell is sorted by. Numeric values come first, then texts such as `never`, then empty cells.
@@ -45,7 +45,7 @@ impl Cell {
     pub fn from_column<T, C>(column: &Column<T, C>, object: &T, context: &C) -> Self {
         Self {
             text: plain((column.text)(object, context)),
-            value: column.sort_value.map(|value| value(object, context)),
+            sort_value: column.sort_value.map(|value| value(object, context)),
         }
     }
 
@@ -60,7 +60,7 @@ impl Cell {
     }
 
     pub fn sort_key(&self) -> SortKey {
-        if let Some(value) = self.value {
+        if let Some(value) = self.sort_value {
             return SortKey::Value(value);
         }
         // A cell such as `● ready` should sort by its label, so skip any leading symbol.
@@ -71,21 +71,21 @@ impl Cell {
 
 impl From<Text> for Cell {
     fn from(text: Text) -> Self {
-        Self { text, value: None }
+        Self { text, sort_value: None }
     }
 }
 
 impl Text {
     /// Turns the text into a cell that sorts by this count or size, smallest first.
     pub fn by_number(self, number: impl TryInto<i64>) -> Cell {
-        Cell { text: self, value: Some(number.try_into().unwrap_or(i64::MAX)) }
+        Cell { text: self, sort_value: Some(number.try_into().unwrap_or(i64::MAX)) }
     }
 
     /// Turns the text into a cell that sorts by this time, earliest first. If the time is 0, the cell sorts by its
     /// text.
     pub fn by_time(self, at_ms: i64) -> Cell {
         let value = if at_ms == 0 { None } else { Some(at_ms) };
-        Cell { text: self, value }
+        Cell { text: self, sort_value: value }
     }
 
     /// Turns the text into a cell that sorts by this time, newest first. If the time is 0, the cell sorts by its text.

@@ -117,6 +117,7 @@ pub fn fix_of_finding(_: &Model, row: &Selection<'_>) -> Option<String> {
 /// This is usually the finding in the selected row. In the list of due dates, it is the finding about the selected
 /// secret's expiry or age. In the list of secrets beside the map, it is the cluster's most severe finding.
 pub fn finding_to_mute(model: &Model) -> Option<&ClusterFinding> {
+    // Mutes are part of the monitoring state, which not every cluster has.
     model.cluster.monitoring.as_ref()?;
     let row = current(model);
     if let Some(due) = row.due

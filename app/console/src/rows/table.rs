@@ -35,12 +35,12 @@ impl<'a> Row<'a> {
     }
 
     /// Sets the time that is compared when the user sorts the list by age.
-    pub fn at(self, at_ms: i64) -> Self {
+    pub fn with_sort_time(self, at_ms: i64) -> Self {
         Self { at_ms, ..self }
     }
 
     /// Sets whether the row is still listed when the user asks for problems only.
-    pub fn problem(self, has_problem: bool) -> Self {
+    pub fn with_problem_flag(self, has_problem: bool) -> Self {
         Self { has_problem, ..self }
     }
 
@@ -112,7 +112,7 @@ impl<'a, T: 'a> Columns<'a, T> {
     }
 
     /// Returns what a [`Table`] is made of: the columns, and a function that builds all cells of one object.
-    pub fn split(self) -> (Vec<Column>, impl Fn(&T) -> Vec<Cell> + 'a) {
+    pub fn into_columns_and_cell_builder(self) -> (Vec<Column>, impl Fn(&T) -> Vec<Cell> + 'a) {
         let Self { headings, cells } = self;
         (headings, move |object: &T| cells.iter().map(|cell| cell(object)).collect())
     }
@@ -124,7 +124,7 @@ pub struct Table<'a> {
     rows: RowsFn<'a>,
     cells: CellsFn<'a>,
     /// Builds a single cell. Very long lists have this, so that sorting by one column does not build all cells.
-    single_cell: Option<SingleCellFn<'a>>,
+    single_cell_fn: Option<SingleCellFn<'a>>,
     /// The message that is shown if there are no rows.
     pub empty_message: Hint,
     pub fold: Fold,
@@ -149,7 +149,7 @@ impl<'a> Table<'a> {
             rows: Box::new(rows),
             // An object that was removed since the rows were built leaves an empty row for one frame.
             cells: Box::new(move |key| cells(key).unwrap_or_default().into_iter().map(Into::into).collect()),
-            single_cell: None,
+            single_cell_fn: None,
             empty_message: Hint::new("none"),
             fold: Fold::default(),
             is_linked: false,
@@ -191,13 +191,13 @@ impl<'a> Table<'a> {
     /// table does not know its rows, so the list's description must provide them through `set_rows`.
     pub fn from_cell_fn(columns: Vec<Column>, cell: impl Fn(&str, usize) -> Option<Cell> + 'a) -> Self {
         let cell: SingleCellFn<'a> = Rc::new(cell);
-        let single_cell = Rc::clone(&cell);
+        let single_cell_fn = Rc::clone(&cell);
         let column_count = columns.len();
         let no_rows = Vec::new;
         let table = Self::new(columns, no_rows, move |key| {
             (0..column_count).map(|column| cell(key, column)).collect::<Option<Vec<Cell>>>()
         });
-        Self { single_cell: Some(single_cell), ..table }
+        Self { single_cell_fn: Some(single_cell_fn), ..table }
     }
 
     /// Sets the message that is shown if there are no rows.
@@ -237,7 +237,7 @@ impl<'a> Table<'a> {
     fn cell(&self, key: &str, column: usize) -> Option<Cell> {
         #[cfg(test)]
         crate::model::count_visits(1);
-        match &self.single_cell {
+        match &self.single_cell_fn {
             Some(build_cell) => build_cell(key, column),
             None => (self.cells)(key).into_iter().nth(column),
         }
@@ -261,7 +261,7 @@ impl<'a> Table<'a> {
     }
 
     /// Connects the cells of each row with a line.
-    pub fn linked(self) -> Self {
+    pub fn with_lines_between_cells(self) -> Self {
         Self { is_linked: true, ..self }
     }
 
@@ -276,7 +276,7 @@ impl<'a> Table<'a> {
     }
 
     /// Wraps the last column instead of cutting it. `width` is the width of the columns before it.
-    pub fn wrapping_after(self, width: u16) -> Self {
+    pub fn with_wrapped_last_column(self, width: u16) -> Self {
         Self { wraps_after: Some(width), ..self }
     }
 
@@ -286,7 +286,7 @@ impl<'a> Table<'a> {
     }
 
     /// Sets how the summary row describes the foldable rows.
-    pub fn folded(self, fold: Fold) -> Self {
+    pub fn with_summary_row(self, fold: Fold) -> Self {
         Self { fold, ..self }
     }
 

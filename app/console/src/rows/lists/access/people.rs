@@ -34,7 +34,7 @@ pub static PEOPLE: Description = Description {
         checks::gather(model, screen_cache);
         audit::gather(model, screen_cache);
         teams::gather(model, screen_cache);
-        gather_readable(model, screen_cache);
+        count_readable_secrets(model, screen_cache);
     },
     group_list: Some(ListId::Teams),
     initial_row: first_person,
@@ -82,7 +82,7 @@ fn secret_count(model: &Model) -> usize {
 
 /// Counts the secrets that each operator can read, and stores the result in the screen cache. There is one count for
 /// the secrets of each team, and a last one for the secrets that no team owns.
-fn gather_readable(model: &Model, screen_cache: &mut ScreenCache) {
+fn count_readable_secrets(model: &Model, screen_cache: &mut ScreenCache) {
     let teams = access::teams(&model.cluster);
     let mut totals: Vec<usize> = teams.iter().map(|team| teams::owned_secret_count(screen_cache, team)).collect();
     let unowned_count = secret_count(model).saturating_sub(totals.iter().sum());
@@ -244,7 +244,7 @@ fn rows(model: &Model) -> Vec<Row<'_>> {
         rows.push(Row::new(group_key(team), team));
         rows.extend(member_rows(model, &operators, Some(team)));
     }
-    rows.extend(removed_operators(model).map(|(name, finding)| Row::new(&finding.name, name).problem(true)));
+    rows.extend(removed_operators(model).map(|(name, finding)| Row::new(&finding.name, name).with_problem_flag(true)));
     rows
 }
 
@@ -252,7 +252,9 @@ fn rows(model: &Model) -> Vec<Row<'_>> {
 fn member_rows<'a>(model: &Model, operators: &[&'a Operator], team: Option<&str>) -> Vec<Row<'a>> {
     let members = operators.iter().filter(|operator| team_name(model, operator) == team);
     let rows = members.map(|operator| {
-        Row::new(&operator.id, &operator.name).at(operator.created_at_ms).problem(expires_soon(model, operator))
+        Row::new(&operator.id, &operator.name)
+            .with_sort_time(operator.created_at_ms)
+            .with_problem_flag(expires_soon(model, operator))
     });
     rows.collect()
 }
@@ -272,6 +274,7 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Cell>> {
     Some(operator_cells(model, model.cluster.operators.get(key)?))
 }
 
+/// Builds the row of a removed operator. `finding` is the health check's report of what the operator could read.
 fn removed_operator_cells(name: &str, finding: &ClusterFinding) -> Vec<Cell> {
     let summary = match FormerAccess::parse(&finding.what) {
         Some(access) => format!("could read {}", format::count(access.readable_values, "current value")),
@@ -340,6 +343,7 @@ struct Rights {
     cannot: &'static str,
 }
 
+/// Says in words what the operator's role and team allow. A runner's `secrets` are the name patterns that it may read.
 fn rights(model: &Model, operator: &Operator) -> Rights {
     let team = &operator.team;
     match operator.role() {

@@ -57,7 +57,7 @@ impl FileState {
             Self::Arriving
         } else if has_outdated_version(view, file_record) {
             Self::Old
-        } else if is_monitored(view, file_record) {
+        } else if rotation_awaits_read(view, file_record) {
             Self::Monitored
         } else {
             Self::Verified
@@ -142,7 +142,7 @@ fn service_spec<'a>(view: &'a ClusterView, task: &Task) -> Option<&'a ServiceSpe
 }
 
 /// Whether a rotation is waiting for the task's program to read the new file, and will restart the task otherwise.
-fn is_monitored(view: &ClusterView, file_record: &FileRecord) -> bool {
+fn rotation_awaits_read(view: &ClusterView, file_record: &FileRecord) -> bool {
     let Some(rotation) = view.rotation_of_secret(&file_record.secret_id) else { return false };
     // A Docker Swarm's files are only assumed to exist, and Docker reports no reads.
     if rotation.to != file_record.version || file_record.assumed {
@@ -246,6 +246,7 @@ pub struct Distribution<'a> {
 }
 
 impl<'a> Distribution<'a> {
+    /// Groups the files of the secret by the node that has them.
     pub fn of(view: &'a ClusterView, secret: &'a Secret) -> Self {
         let mut by_node: BTreeMap<&str, Vec<File<'_>>> = BTreeMap::new();
         for file in of_secret(view, &secret.id) {

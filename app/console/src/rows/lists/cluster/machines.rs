@@ -89,7 +89,7 @@ fn machine_rows(model: &Model) -> Vec<Row<'_>> {
 /// Builds a row that stays listed when the user asks to see only problems. It is flagged as a problem for that purpose,
 /// because the map must show every machine and task.
 fn always_visible_row<'a>(key: impl Into<Cow<'a, str>>, name: &'a str) -> Row<'a> {
-    Row::new(key, name).problem(true)
+    Row::new(key, name).with_problem_flag(true)
 }
 
 /// Returns the workers in the list of machines, in the order of that list.

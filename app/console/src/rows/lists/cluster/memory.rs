@@ -86,13 +86,13 @@ pub fn highlighted_secret(model: &Model) -> Option<&Secret> {
 pub fn omitted_count(model: &Model) -> usize {
     let in_memory_count = model.secrets.in_memory_ids.len() + model.screen_cache.map.only_in_templates.len();
     let Some(list) = model.list(ListId::Memory) else { return 0 };
-    if in_memory_count == 0 || !is_default_view(model, list) {
+    if in_memory_count == 0 || !is_unfiltered_and_unsorted(model, list) {
         return 0;
     }
     model.cluster.secret_count().saturating_sub(in_memory_count)
 }
 
-fn is_default_view(model: &Model, list: &List) -> bool {
+fn is_unfiltered_and_unsorted(model: &Model, list: &List) -> bool {
     list.filter.is_empty() && list.sort.is_none() && !model.problems_only
 }
 
@@ -176,7 +176,7 @@ fn group_prefix(name: &str, common_length: usize) -> &str {
 fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let map_cache = &model.screen_cache.map;
     let is_memory_empty = model.secrets.in_memory_ids.is_empty() && map_cache.only_in_templates.is_empty();
-    if !is_default_view(model, list) || is_memory_empty {
+    if !is_unfiltered_and_unsorted(model, list) || is_memory_empty {
         search::set_rows(model, id, list, max_rows);
         return;
     }
@@ -226,7 +226,7 @@ fn grouped_keys(model: &Model) -> Vec<String> {
     let changing_states = [SecretState::Rotating, SecretState::Paused, SecretState::Erasing];
     let changing_ids = changing_states.into_iter().flat_map(|state| model.states.ids_in_state(state));
     let mut keys: Vec<String> = changing_ids.take(ABOVE_GROUPS_MAX).cloned().collect();
-    // The map should always have a secret to highlight.
+    // The cluster map beside the list highlights the selected secret, so list at least one secret on its own.
     if keys.is_empty()
         && let Some(first_id) = model.secrets.in_memory_ids.first()
     {

@@ -21,7 +21,7 @@ use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, styled, warning};
 
 /// The maximum number of symbols for the tasks or the files of one node.
-const DOTS: usize = 10;
+const SYMBOLS_MAX: usize = 10;
 /// The part of the screen's width that is reserved for the table's other columns when sizing the `LAST HOUR` time line.
 const OTHER_COLUMNS_WIDTH: u16 = 90;
 const TIME_LINE_MIN: usize = 16;
@@ -199,16 +199,16 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
     } else {
         warning(" unhealthy")
     };
-    (dots(&[troubled, starting, healthy], DOTS) + remark).by_number(task_count)
+    (dots(&[troubled, starting, healthy], SYMBOLS_MAX) + remark).by_number(task_count)
 }
 
 /// Shows how many files the node has in memory, as a bar with one symbol per file. If `max_files`, the highest count of
-/// any node, exceeds the bar's width of `DOTS`, the bar is scaled down. If some files must be erased, the cell shows
-/// only their number.
+/// any node, exceeds the bar's width of `SYMBOLS_MAX`, the bar is scaled down. If some files must be erased, the cell
+/// shows only their number.
 fn memory_cell(model: &Model, node: &Node, max_files: usize) -> Cell {
     let files = model.states.files_of_node(&node.id);
-    let files_in_full_bar = max_files.max(DOTS);
-    let bar = symbol::ENTRY.repeat((files.total() * DOTS).div_ceil(files_in_full_bar));
+    let files_in_full_bar = max_files.max(SYMBOLS_MAX);
+    let bar = symbol::ENTRY.repeat((files.total() * SYMBOLS_MAX).div_ceil(files_in_full_bar));
     let count = format!(" {}", format::number(files.total()));
     let text = if files.total() == 0 {
         if node.runs_tasks { dim("none") } else { Text::default() }
@@ -228,8 +228,8 @@ fn node_rows(model: &Model) -> Vec<Row<'_>> {
     nodes.sort_by_key(|node| (node.role, node.runner, Natural(&node.hostname)));
     let rows = nodes.into_iter().map(|node| {
         Row::new(&node.id, &node.hostname)
-            .at(node.state_since_ms)
-            .problem(members::is_node_unreachable(&model.cluster, node))
+            .with_sort_time(node.state_since_ms)
+            .with_problem_flag(members::is_node_unreachable(&model.cluster, node))
             .labels(Some(&node.labels))
     });
     rows.collect()
@@ -260,7 +260,7 @@ pub fn table(model: &Model) -> Table<'_> {
         .with(Column::new("LABELS").optional(6), |node| {
             if node.labels.is_empty() { Text::default() } else { dim(format::labels(&node.labels)) }
         })
-        .split();
+        .into_columns_and_cell_builder();
     Table::new(columns, || node_rows(model), move |id| view.nodes.get(id).map(&cells))
         .grouped(|id| role_heading(model, id))
         .with_tree("ROLE", |id| role_heading(model, id))
@@ -294,13 +294,13 @@ pub fn files_table<'a>(model: &'a Model, node_id: &str) -> Table<'a> {
         .with(Column::new("STATE"), |file| file_state(model, file))
         .with(Column::new("READ").optional(1).requires(|cluster| cluster.tracks_reads), |file| read_cell(model, file))
         .with(Column::new("FILE").optional(2), |file| dim(&file.target))
-        .split();
+        .into_columns_and_cell_builder();
     let key_prefix = format!("{node_id}/");
     Table::new(columns, move || file_rows(model, &key_prefix), move |key| view.file_records.get(key).map(&cells))
         .grouped(|key| task_of_file(model, key))
         .with_tree("TASK", |key| task_of_file(model, key))
         .with_empty_message("no secrets in memory")
-        .folded(Fold { noun: "erased file", is_past: true })
+        .with_summary_row(Fold { noun: "erased file", is_past: true })
 }
 
 /// Lists the file records of one node, whose keys begin with `key_prefix`. Files that must be erased come first and
@@ -315,8 +315,8 @@ fn file_rows<'a>(model: &'a Model, key_prefix: &str) -> Vec<Row<'a>> {
     });
     let rows = files.into_iter().map(|(key, file)| {
         Row::new(key, &file.secret_name)
-            .at(file.since_ms)
-            .problem(file.erasure_pending || file.state() == FileRecordState::Failed)
+            .with_sort_time(file.since_ms)
+            .with_problem_flag(file.erasure_pending || file.state() == FileRecordState::Failed)
             .foldable(is_erased(file))
     });
     rows.collect()
@@ -361,14 +361,15 @@ pub fn joined_table(model: &Model) -> Table<'_> {
         .with(Column::untitled(), |node| plain(&node.hostname))
         .with(Column::untitled(), |node| status_text(model, node))
         .with(Column::untitled(), |node| {
-            let role = members::role_label(node, "and is becoming a");
+            let words_before_pending_role = "and is becoming a";
+            let role = members::role_label(node, words_before_pending_role);
             plain(format!("joined at {} as a {role}", time::clock(node.created_at_ms)))
         })
-        .split();
+        .into_columns_and_cell_builder();
     Table::from_objects(
         columns,
         new_nodes.collect(),
-        |node| Row::new(&node.id, &node.hostname).at(node.created_at_ms),
+        |node| Row::new(&node.id, &node.hostname).with_sort_time(node.created_at_ms),
         cells,
     )
     .with_empty_message("waiting: each machine appears here as soon as it has joined")

@@ -57,7 +57,7 @@ pub fn attention_table(model: &Model) -> Table<'_> {
     Table::from_objects(
         vec![Column::untitled()],
         model.problems.iter().collect(),
-        |finding| Row::new(&finding.name, finding.text()).problem(true),
+        |finding| Row::new(&finding.name, finding.text()).with_problem_flag(true),
         |finding| vec![severity_symbol(finding.severity) + " ".into() + plain(finding.text())],
     )
 }

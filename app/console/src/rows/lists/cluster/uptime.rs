@@ -28,13 +28,13 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
         match record.action.as_str() {
             "node.state" => {
                 let was_down = matches!(record.event(), Some(Event::NodeState { from: "down", .. }));
-                let change = NodeChange { at_ms: record.at_ms, was_unavailable: was_down };
+                let change = NodeChange { at_ms: record.at_ms, was_in_state: was_down };
                 screen_cache.outages.entry(record.object.clone()).or_default().push(change);
             }
             "node.availability" => {
                 let was_drained = transitions(&record.detail).any(|(from, _)| from == "drain");
-                let change = NodeChange { at_ms: record.at_ms, was_unavailable: was_drained };
-                screen_cache.drains.entry(record.object.clone()).or_default().push(change);
+                let change = NodeChange { at_ms: record.at_ms, was_in_state: was_drained };
+                screen_cache.availability_changes.entry(record.object.clone()).or_default().push(change);
             }
             _ => {}
         }
@@ -72,9 +72,10 @@ pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize)
         track.fill(start_ms..lifetime.end, symbol::FULL, Tone::Good);
     }
 
-    let drains = model.screen_cache.drains.get(&node.hostname).map(Vec::as_slice).unwrap_or_default();
+    let availability_changes =
+        model.screen_cache.availability_changes.get(&node.hostname).map(Vec::as_slice).unwrap_or_default();
     let is_drained = node.availability() == Availability::Drain;
-    for drain in periods_in_state(is_drained, drains, recorded_period.clone()) {
+    for drain in periods_in_state(is_drained, availability_changes, recorded_period.clone()) {
         track.fill(drain, DRAINED, Tone::Warning);
     }
 
@@ -150,8 +151,8 @@ fn periods_in_state(is_in_state_now: bool, changes: &[NodeChange], period: Range
         if is_in_state {
             periods.push(change.at_ms..until_ms);
         }
-        // Step back to the time before the change. `was_unavailable` says whether the node was in the state then.
-        is_in_state = change.was_unavailable;
+        // Step back to the time before the change.
+        is_in_state = change.was_in_state;
         until_ms = change.at_ms;
     }
     if is_in_state {

@@ -51,18 +51,18 @@ pub static ALERTS: Description = Description {
 };
 
 /// The maximum number of muted findings that are listed below the table.
-const MAX_MUTES: usize = 3;
+const MUTES_LISTED_MAX: usize = 3;
 
 /// The prefix of the row key of an audit log forwarder. Such a key cannot be mistaken for the name of an alert
 /// receiver, which never contains a slash.
-const FORWARDER: &str = "forwarder/";
+const FORWARDER_KEY_PREFIX: &str = "forwarder/";
 
 fn find_receiver<'a>(model: &'a Model, key: &str) -> Option<&'a Receiver> {
     model.cluster.monitoring.as_ref()?.receivers.iter().find(|receiver| receiver.name == key)
 }
 
 fn find_forwarder<'a>(model: &'a Model, key: &str) -> Option<&'a Forwarder> {
-    let name = key.strip_prefix(FORWARDER)?;
+    let name = key.strip_prefix(FORWARDER_KEY_PREFIX)?;
     model.cluster.monitoring.as_ref()?.forwarders.iter().find(|forwarder| forwarder.name == name)
 }
 
@@ -101,13 +101,13 @@ fn rows(model: &Model) -> Vec<Row<'_>> {
     let Some(monitoring) = &model.cluster.monitoring else { return Vec::new() };
     let mut rows = Vec::new();
     for receiver in &monitoring.receivers {
-        rows.push(Row::new(&receiver.name, &receiver.name).problem(!receiver.error.is_empty()));
+        rows.push(Row::new(&receiver.name, &receiver.name).with_problem_flag(!receiver.error.is_empty()));
     }
     rows.sort_by(|a, b| natural_order(&a.name, &b.name));
 
     for forwarder in &monitoring.forwarders {
-        let key = format!("{FORWARDER}{}", forwarder.name);
-        rows.push(Row::new(key, &forwarder.name).problem(has_stopped(model, forwarder)));
+        let key = format!("{FORWARDER_KEY_PREFIX}{}", forwarder.name);
+        rows.push(Row::new(key, &forwarder.name).with_problem_flag(has_stopped(model, forwarder)));
     }
     rows
 }
@@ -144,7 +144,7 @@ fn remarks(model: &Model, width: usize) -> Vec<Text> {
     if !model.is_read_only() {
         lines.push("Press . (dot) to set the alert delay and operators' usual hours and networks.".to_owned());
     }
-    for mute in monitoring.mutes.iter().filter(|mute| mute.until_ms > model.now_ms).take(MAX_MUTES) {
+    for mute in monitoring.mutes.iter().filter(|mute| mute.until_ms > model.now_ms).take(MUTES_LISTED_MAX) {
         lines.push(format!("Muted: {}, {}", mute.name, alerts::describe_mute(&model.cluster, mute)));
     }
     lines.iter().flat_map(|line| wrap(line, width)).map(dim).collect()

@@ -1,5 +1,5 @@
-//! Describes the list of audit records, newest first. A burst, which is a quick succession of similar records, is
-//! collapsed into one row that the user can expand.
+//! Describes the list of audit records, newest first. A quick succession of similar records is collapsed into one row
+//! that the user can expand.
 
 use std::net::SocketAddr;
 
@@ -29,7 +29,7 @@ pub static AUDIT: Description = Description {
     ],
     gather: |model, screen_cache| {
         gather(model, screen_cache);
-        gather_counts(model, screen_cache);
+        count_records_per_bar(model, screen_cache);
     },
     follows_records: true,
     needs_older_records: true,
@@ -52,11 +52,10 @@ pub static AUDIT: Description = Description {
     ..Description::new(table)
 };
 
-/// The minimum number of records in a burst. A burst is a run of records with the same actor, action and outcome, which
-/// the list collapses into one row.
-const BURST_MIN: usize = 4;
-/// The maximum time between two consecutive records of a burst.
-const BURST_GAP_MS: i64 = 60_000;
+/// The list collapses a run of records with the same actor, action and outcome into one row if it is this long.
+const SIMILAR_RUN_MIN: usize = 4;
+/// The maximum time between two consecutive records of such a run.
+const SIMILAR_RUN_GAP_MS: i64 = 60_000;
 /// The maximum number of related audit records that are listed in the details of a row.
 const RECORDS_LISTED: usize = 20;
 
@@ -67,7 +66,7 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 
 /// Counts the audit records in each time interval of the bar chart above the list, and stores the counts in the screen
 /// cache. Only records of the chosen view (changes, everything or refused) are counted.
-fn gather_counts(model: &Model, screen_cache: &mut ScreenCache) {
+fn count_records_per_bar(model: &Model, screen_cache: &mut ScreenCache) {
     let oldest_ms = model.records().next().map(|oldest| oldest.at_ms).unwrap_or_default();
     screen_cache.audit_step = AuditStep::for_history(model.now_ms.saturating_sub(oldest_ms));
     for record in model.records().filter(|record| is_in_view(model, record)) {
@@ -95,7 +94,9 @@ pub fn has_succeeded(record: &AuditRecord) -> bool {
 }
 
 pub fn record_row(record: &AuditRecord) -> Row<'_> {
-    Row::new(record.sequence.to_string(), &record.object).at(record.at_ms).problem(!has_succeeded(record))
+    Row::new(record.sequence.to_string(), &record.object)
+        .with_sort_time(record.at_ms)
+        .with_problem_flag(!has_succeeded(record))
 }
 
 /// Describes what an audit record says was done, without saying who did it. For example, `rotated db_password to v8`.
@@ -172,12 +173,12 @@ fn set_rows(model: &Model, _: ListId, list: &mut List, max_rows: usize) {
         records_in_view(model).filter(|record| search.matches(model, record)).take(max_rows).collect();
     list.has_more = records.len() == max_rows;
 
-    // Bursts of similar records are normally collapsed into one row. But a user who has typed a filter, or has chosen
+    // Runs of similar records are normally collapsed into one row. But a user who has typed a filter, or has chosen
     // the view "everything", wants to see each record.
-    let folds_bursts = list.filter.is_empty() && *model.screen() != ScreenId::Audit(AuditView::Everything);
+    let collapses_runs = list.filter.is_empty() && *model.screen() != ScreenId::Audit(AuditView::Everything);
     list.folds.clear();
-    let keys = if folds_bursts {
-        fold_bursts(list, &records)
+    let keys = if collapses_runs {
+        collapse_similar_runs(list, &records)
     } else {
         records.iter().map(|record| record.sequence.to_string()).collect()
     };
@@ -189,14 +190,15 @@ fn records_in_view(model: &Model) -> impl Iterator<Item = &AuditRecord> {
     model.records().rev().filter(|record| is_in_view(model, record))
 }
 
-/// Returns the row keys for the records, collapsing each burst of similar records into one row. The collapsed rows are
-/// also registered in `list.folds`. A burst never spans two days.
-fn fold_bursts(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
+/// Returns the row keys for the records, collapsing each run of similar records into one row. The collapsed rows are
+/// also registered in `list.folds`. A run never spans two days.
+fn collapse_similar_runs(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
     let mut keys = Vec::new();
     for day in newest_first.chunk_by(|a, b| time::start_of_day(a.at_ms) == time::start_of_day(b.at_ms)) {
         let (automatic, others): (Vec<_>, Vec<_>) =
             day.iter().copied().partition(|record| is_automatic_rotation(record));
-        let mut runs: Vec<&[&AuditRecord]> = others.chunk_by(|newer, older| continues_burst(older, newer)).collect();
+        let mut runs: Vec<&[&AuditRecord]> =
+            others.chunk_by(|newer, older| continues_similar_run(older, newer)).collect();
         // All automatic rotations of a day form one run, even if other records lie between them. That run is placed
         // where the newest rotation belongs.
         if let Some(newest) = automatic.first() {
@@ -212,11 +214,12 @@ fn fold_bursts(list: &mut List, newest_first: &[&AuditRecord]) -> Vec<String> {
 
 /// Appends the row keys for a run of similar records to `keys`.
 ///
-/// `run` is sorted newest first. If it has at least `BURST_MIN` records, or at least two automatic rotations, it gets
-/// one summary row, which is registered in `list.folds`. Its records are then listed only while that row is expanded.
+/// `run` is sorted newest first. If it has at least `SIMILAR_RUN_MIN` records, or at least two automatic rotations, it
+/// gets one summary row, which is registered in `list.folds`. Its records are then listed only while that row is
+/// expanded.
 fn push_run(list: &mut List, keys: &mut Vec<String>, run: &[&AuditRecord]) {
     if let [_, .., oldest] = run
-        && (run.len() >= BURST_MIN || is_automatic_rotation(oldest))
+        && (run.len() >= SIMILAR_RUN_MIN || is_automatic_rotation(oldest))
     {
         // The key comes from the oldest record, so that it stays the same while the run grows.
         let key = group_key(&oldest.sequence.to_string());
@@ -236,13 +239,13 @@ pub fn is_automatic_rotation(record: &AuditRecord) -> bool {
     record.actor == "system" && record.action == "secret.rotate" && has_succeeded(record)
 }
 
-fn continues_burst(older: &AuditRecord, newer: &AuditRecord) -> bool {
+fn continues_similar_run(older: &AuditRecord, newer: &AuditRecord) -> bool {
     let is_similar = older.actor == newer.actor && older.action == newer.action && older.outcome == newer.outcome;
-    is_similar && newer.at_ms.saturating_sub(older.at_ms) <= BURST_GAP_MS
+    is_similar && newer.at_ms.saturating_sub(older.at_ms) <= SIMILAR_RUN_GAP_MS
 }
 
-/// If the row with this key is a collapsed burst of similar records, returns their sequence numbers, newest first.
-fn burst_sequences<'a>(model: &'a Model, key: &str) -> Option<&'a [u64]> {
+/// If the row with this key stands for a run of similar records, returns their sequence numbers, newest first.
+fn sequences_in_group<'a>(model: &'a Model, key: &str) -> Option<&'a [u64]> {
     Some(model.list(ListId::Audit)?.folds.get(key)?)
 }
 
@@ -265,18 +268,18 @@ pub fn table(model: &Model) -> Table<'_> {
         .with_empty_message(if shows_refusals { "no call was refused" } else { "no audit records" })
 }
 
-/// Builds the cells of a row: the time, the actor, what was done, and a note. The row of a burst, which stands for a
-/// run of similar records, shows the newest of them and counts the others.
+/// Builds the cells of a row: the time, the actor, what was done, and a note. A row that stands for a run of similar
+/// records shows the newest of them and counts the others.
 fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
-    let burst = burst_sequences(model, key);
-    let record = match burst {
+    let group = sequences_in_group(model, key);
+    let record = match group {
         Some([newest, ..]) => model.record(*newest)?,
         _ => model.record_of(key)?,
     };
     let time = dim(time::clock(record.at_ms));
     let who = plain(history::actor_name(&model.cluster, &record.actor));
     let what = outcome_symbol(record) + " ".into() + sentence(model, record);
-    let Some(sequences) = burst else { return Some(vec![time, who, what, dim(record_note(model, record))]) };
+    let Some(sequences) = group else { return Some(vec![time, who, what, dim(record_note(model, record))]) };
 
     let other_count = sequences.len() - 1;
     let others = if is_automatic_rotation(record) {
@@ -284,11 +287,11 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
     } else {
         format!("{} more", format::number(other_count))
     };
-    Some(vec![time, who, what + accent(format!(" and {others}")), dim(burst_hint(model, key))])
+    Some(vec![time, who, what + accent(format!(" and {others}")), dim(expand_or_collapse_hint(model, key))])
 }
 
 /// Returns the hint that tells the user how to expand or collapse the group of similar records with this row key.
-fn burst_hint(model: &Model, key: &str) -> &'static str {
+fn expand_or_collapse_hint(model: &Model, key: &str) -> &'static str {
     let is_open = model.list(ListId::Audit).is_some_and(|list| list.open_folds.contains(key));
     if model.size.width < WIDE {
         "enter"
@@ -330,7 +333,7 @@ pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let record = row.record?;
     let who = history::actor_name(&model.cluster, &record.actor);
-    if let Some(sequences) = burst_sequences(model, row.key) {
+    if let Some(sequences) = sequences_in_group(model, row.key) {
         let title = format!("{} by {who}", format::count(sequences.len(), "similar record"));
         return Some(Details::new(title, labelled("", record_lines(model, sequences))));
     }
@@ -341,11 +344,12 @@ pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 
 /// Whether the record contains the correct hash of the previous record, as the audit log's hash chain requires. Returns
 /// `None` if the console has not loaded the previous record.
-fn is_chained(model: &Model, record: &AuditRecord) -> Option<bool> {
+fn matches_previous_hash(model: &Model, record: &AuditRecord) -> Option<bool> {
     let previous = model.record(record.sequence.checked_sub(1)?)?;
     Some(previous.hash == record.previous)
 }
 
+/// Lists who did what and when, and the later records that this action caused, such as workers' receipts.
 fn record_properties(model: &Model, record: &AuditRecord) -> Properties<'static> {
     let view = &model.cluster;
     let from = if is_remote(record) { format!(" from {}", record.from) } else { String::new() };
@@ -359,7 +363,7 @@ fn record_properties(model: &Model, record: &AuditRecord) -> Properties<'static>
         properties.push(("after", plain(format::with_hostnames(view, after))));
     }
     properties.push(("detail", plain(format::with_hostnames(view, &record.detail))));
-    if is_chained(model, record) == Some(false) {
+    if matches_previous_hash(model, record) == Some(false) {
         properties.push(("chain", bad("does NOT match the previous record")));
     }
     if let Some(effects) = model.screen_cache.audit.effects.get(&record.sequence) {
@@ -371,7 +375,7 @@ fn record_properties(model: &Model, record: &AuditRecord) -> Properties<'static>
 /// Returns the properties of an audit record that only the full details page shows, such as its hash.
 fn technical_properties(model: &Model, record: &AuditRecord) -> Properties<'static> {
     let object = format::with_hostnames(&model.cluster, &record.object);
-    let chain = match is_chained(model, record) {
+    let chain = match matches_previous_hash(model, record) {
         Some(true) => good("matches the previous record"),
         // `record_properties` already reports a mismatch.
         Some(false) => Text::default(),

@@ -17,7 +17,7 @@ use crate::widgets::{Column, Text, accent, dim, good, plain, warning, wrap};
 
 pub static BACKUPS: Description = Description {
     tabs: &[Tab::new(1, "Backups", ScreenId::Backups).noun("backup").requires(|cluster| cluster.has_backups)],
-    gather: |model, screen_cache| screen_cache.revoked = backups::revoked_values(model.records()),
+    gather: |model, screen_cache| screen_cache.revoked_values = backups::revoked_values(model.records()),
     follows_records: true,
     needs_older_records: true,
     remarks: Some(remarks),
@@ -88,7 +88,7 @@ fn revoked_values_text(model: &Model, backup: &BackupRecord, format_names: fn(&[
     }
     let mut seen_names = BTreeSet::new();
     let mut names = Vec::new();
-    for value in &model.screen_cache.revoked {
+    for value in &model.screen_cache.revoked_values {
         // A backup is the state at one Raft index, and `stored_indexes` is the range in which the state had the value.
         let is_in_backup = value.stored_indexes.contains(&backup.index);
         if is_in_backup && seen_names.insert(&value.name) {
@@ -107,7 +107,7 @@ fn abbreviate_names(names: &[String]) -> String {
 }
 
 fn rows(model: &Model) -> Vec<Row<'_>> {
-    newest_first(model).map(|backup| Row::new(row_key(backup), &backup.file).at(backup.at_ms)).collect()
+    newest_first(model).map(|backup| Row::new(row_key(backup), &backup.file).with_sort_time(backup.at_ms)).collect()
 }
 
 fn table(model: &Model) -> Table<'_> {
@@ -123,7 +123,7 @@ fn table(model: &Model) -> Table<'_> {
         .with(Column::new("BY").optional(3), |backup| plain(creator(model, backup)))
         .with(Column::new("VERIFIED"), |backup| verified_text(model, backup).by_time(backup.verified_at_ms))
         .with(Column::new("REVOKED VALUES"), |backup| revoked_values_text(model, backup, abbreviate_names))
-        .split();
+        .into_columns_and_cell_builder();
     Table::new(columns, || rows(model), move |key| find_backup(model, key).map(&cells)).with_empty_hint(
         "without a backup, a lost cluster cannot be restored",
         'n',

@@ -59,12 +59,14 @@ pub fn table(model: &Model) -> Table<'_> {
         || model.screen_cache.checklist.iter().map(result_row).collect(),
         |key| find_result(model, key).map(result_cells),
     )
-    .wrapping_after(SEVERITY_WIDTH)
-    .folded(Fold { noun: "passed check", is_past: false })
+    .with_wrapped_last_column(SEVERITY_WIDTH)
+    .with_summary_row(Fold { noun: "passed check", is_past: false })
 }
 
 fn result_row(result: &CheckResult) -> Row<'_> {
-    Row::new(result_name(result), result_name(result)).problem(needs_attention(result)).foldable(has_passed(result))
+    Row::new(result_name(result), result_name(result))
+        .with_problem_flag(needs_attention(result))
+        .foldable(has_passed(result))
 }
 
 fn result_cells(result: &CheckResult) -> Vec<Text> {

@@ -155,7 +155,7 @@ pub fn table(model: &Model) -> Table<'_> {
         .with_if(shows_description, Column::new("WHAT").optional(1), |due| {
             dim(due.short_description.unwrap_or(&due.description))
         })
-        .split();
+        .into_columns_and_cell_builder();
     Table::new(columns, || rows(model), move |key| find_due(model, key).map(&cells))
         .grouped(|key| Some(group_heading(find_due(model, key)?).to_owned()))
         .with_empty_message("nothing has an expiry date")
@@ -163,7 +163,7 @@ pub fn table(model: &Model) -> Table<'_> {
 
 fn rows(model: &Model) -> Vec<Row<'_>> {
     let items = model.screen_cache.calendar.items.iter();
-    items.map(|due| Row::new(&due.key, &due.name).problem(is_soon(model, due.at_ms, due.renewal))).collect()
+    items.map(|due| Row::new(&due.key, &due.name).with_problem_flag(is_soon(model, due.at_ms, due.renewal))).collect()
 }
 
 /// Says how long it is until the due date. The text is coloured like the item's bar, except that it is plain instead of
@@ -207,6 +207,7 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     }
 }
 
+/// Returns where Enter leads: to the operator or other object whose expiry date the row shows.
 fn open(_: &Model, row: &Selection<'_>) -> Option<Destination> {
     Some(match row.operator {
         Some(operator) => Destination::Row(ScreenId::People, operator.id.clone()),

@@ -44,10 +44,10 @@ pub static HOLDERS: Description = Description {
 };
 
 /// The row key of the step that tells the operator to delete the backups that contain the leaked value.
-const BACKUPS: &str = "backups";
+const DELETE_BACKUPS_KEY: &str = "backups";
 /// A holder's title is long if it exceeds this length or a quarter of the screen's width. `HoldersLayout` drops columns
 /// to make room for long titles.
-const LONG_NAME: usize = 30;
+const SHORT_TITLE_MAX: usize = 30;
 /// The positions of the `TIMELINE` and `WHERE` columns in the table of those who had the leaked value.
 const TIME_LINE_COLUMN: usize = 1;
 const WHERE_COLUMN: usize = 3;
@@ -70,7 +70,7 @@ const ACTIONS: &[Binding] = &[
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let ScreenId::Leak { secret: name, version, .. } = model.screen() else { return };
     let view = &model.cluster;
-    screen_cache.leaked_id = view.secret_named(name).map(|secret| secret.id.clone());
+    screen_cache.leaked_secret_id = view.secret_named(name).map(|secret| secret.id.clone());
     // Wait until all audit records are loaded. Otherwise the analysis could miss services that had the value.
     if model.has_all_records() && is_secret_loaded(model, name) {
         let records: Vec<&AuditRecord> = model.records().collect();
@@ -98,7 +98,7 @@ pub fn is_secret_loaded(model: &Model, name: &str) -> bool {
 
 /// Returns the leaked secret, unless it was removed.
 fn leaked_secret(model: &Model) -> Option<&Secret> {
-    model.cluster.secrets.get(model.screen_cache.leaked_id.as_ref()?)
+    model.cluster.secrets.get(model.screen_cache.leaked_secret_id.as_ref()?)
 }
 
 /// Somebody or something that had the leaked value, or could read it.
@@ -130,7 +130,7 @@ fn earliest_time_ms(exposure: &Exposure) -> Option<i64> {
 pub fn holders_table(model: &Model) -> Table<'_> {
     let exposed = model.screen_cache.exposure.as_ref().map(list_exposed).unwrap_or_default();
     let layout = HoldersLayout::of(model);
-    let columns = layout.keep_visible(vec![
+    let columns = layout.drop_hidden_columns(vec![
         Column::new(WHO.heading),
         Column::new("TIMELINE").optional(1).time_line(),
         Column::new("STATE"),
@@ -140,7 +140,7 @@ pub fn holders_table(model: &Model) -> Table<'_> {
     let period = exposure_period(model);
     Table::from_objects(columns, exposed, exposed_row, move |exposed| {
         let track = Track::new(period.clone(), layout.time_line_width());
-        layout.keep_visible(exposed_cells(exposed, track))
+        layout.drop_hidden_columns(exposed_cells(exposed, track))
     })
     .with_empty_message("no delivery was recorded")
 }
@@ -162,10 +162,11 @@ fn list_exposed(exposure: &Exposure) -> Vec<Exposed<'_>> {
     exposed
 }
 
+/// Builds the row for a service, operator or set of backups that had the leaked value or could read it.
 fn exposed_row<'a>(exposed: &Exposed<'_>) -> Row<'a> {
     match exposed {
-        Exposed::Holder(holder) => Row::new(holder.title(), holder.name.clone()).problem(!holder.is_erased()),
-        Exposed::NeedsRestart(holder) => Row::new(holder.title(), holder.name.clone()).problem(true),
+        Exposed::Holder(holder) => Row::new(holder.title(), holder.name.clone()).with_problem_flag(!holder.is_erased()),
+        Exposed::NeedsRestart(holder) => Row::new(holder.title(), holder.name.clone()).with_problem_flag(true),
         Exposed::Reader(reader) => {
             Row::new(format!("reader/{}/{}", reader.name, reader.span.from_ms), reader.name.clone())
         }
@@ -183,7 +184,7 @@ struct HoldersLayout {
 
 impl HoldersLayout {
     fn of(model: &Model) -> Self {
-        let max_length = usize::from(model.size.width / 4).min(LONG_NAME);
+        let max_length = usize::from(model.size.width / 4).min(SHORT_TITLE_MAX);
         let has_long_name = match &model.screen_cache.exposure {
             Some(exposure) => exposure.holders.iter().any(|holder| holder.title().len() > max_length),
             None => false,
@@ -196,6 +197,8 @@ impl HoldersLayout {
         usize::from(self.screen_width / divisor)
     }
 
+    /// Whether the column with this index is shown. Long names displace the time line and the columns from `WHERE` on,
+    /// unless the screen is wide enough.
     fn is_visible(self, column: usize) -> bool {
         match column {
             TIME_LINE_COLUMN => !self.has_long_name || self.screen_width >= WIDE,
@@ -205,7 +208,7 @@ impl HoldersLayout {
     }
 
     /// Given one item for each possible column, returns only the items of the visible columns.
-    fn keep_visible<T>(self, items: Vec<T>) -> Vec<T> {
+    fn drop_hidden_columns<T>(self, items: Vec<T>) -> Vec<T> {
         items.into_iter().enumerate().filter(|(column, _)| self.is_visible(*column)).map(|(_, item)| item).collect()
     }
 }
@@ -221,6 +224,7 @@ fn exposed_cells(exposed: &Exposed<'_>, track: Track) -> Vec<Cell> {
     }
 }
 
+/// Builds the row of a service or runner that received the leaked value. `track` is an empty time line to draw on.
 fn holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
     let (state_symbol, tone) = if holder.is_erased() && holder.is_in_swarm() {
         // Only Docker says that the value is gone, and that cannot be verified.
@@ -273,6 +277,7 @@ fn running_holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
     ]
 }
 
+/// Builds the row of an operator who could read the leaked value. `track` is an empty time line to draw on.
 fn reader_cells(reader: &Reader, mut track: Track) -> Vec<Cell> {
     track.fill(reader.span.from_ms..reader.span.until_ms, symbol::BROKEN_RULE, Tone::Dim);
     let until = reader.span.end_ms().map(|at_ms| format!("until {}", time::day_and_minute(at_ms)));
@@ -285,6 +290,7 @@ fn reader_cells(reader: &Reader, mut track: Track) -> Vec<Cell> {
     ]
 }
 
+/// Builds the row of the backups that contain the leaked value, and marks each on the empty time line `track`.
 fn backups_cells(exposure: &Exposure, mut track: Track) -> Vec<Cell> {
     for backup in &exposure.backups {
         track.mark(backup.at_ms, symbol::ENTRY, Tone::Warning);
@@ -389,7 +395,7 @@ fn delete_backups_step(model: &Model, exposure: &Exposure) -> Option<FollowUp> {
     }
     let sentence = backups::describe_backups_with_value(&backups).unwrap_or_default();
     Some(FollowUp {
-        key: BACKUPS,
+        key: DELETE_BACKUPS_KEY,
         title: format!("Delete {}", format::count(backups.len(), "backup")),
         summary: remains::describe_backup_retention(&model.cluster, &backups),
         reason: format!("{sentence}. Whoever has the key of such a backup can read the value there."),
@@ -452,11 +458,11 @@ pub fn steps_table(model: &Model) -> Table<'_> {
     let (columns, cells) = Columns::<StepRow<'_>>::new()
         .with(Column::untitled(), |step| step.symbol() + plain(format!(" {} ", step.title)))
         .with(Column::untitled(), |step| if step.is_done() { dim(&step.text) } else { plain(&step.text) })
-        .split();
+        .into_columns_and_cell_builder();
     Table::from_objects(
         columns,
         step_rows(model),
-        |step| Row::new(step.key, step.title.clone()).problem(!step.is_done()),
+        |step| Row::new(step.key, step.title.clone()).with_problem_flag(!step.is_done()),
         cells,
     )
 }
@@ -518,7 +524,7 @@ fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
         if !step.sql.is_empty() {
             properties.push(("by hand", plain(&step.sql)));
         }
-    } else if row.key == BACKUPS {
+    } else if row.key == DELETE_BACKUPS_KEY {
         let backups = model.screen_cache.exposure.as_ref()?.remaining_backups();
         properties.extend(backups.iter().map(|backup| ("backup", plain(backup.text()))));
     } else if let Some(remainder) = &row.remainder {
@@ -527,6 +533,7 @@ fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
     Some(Details::new(row.title, properties))
 }
 
+/// Says when and where the selected service or runner had the leaked value.
 fn holder_details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let holder = model.screen_cache.exposure.as_ref()?.holders.iter().find(|holder| holder.title() == row.key)?;
     let properties = vec![

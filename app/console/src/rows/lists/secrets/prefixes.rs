@@ -17,9 +17,9 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, dim, plain, styled};
 
 /// A list of up to this many secrets is shown in full, without grouping them by name prefix.
-const LISTED_MAX: usize = 60;
+const UNFOLDED_SECRETS_MAX: usize = 60;
 /// The minimum number of secrets that must share a name prefix to be collapsed into one row.
-const FOLDED_MIN: usize = 4;
+const SECRETS_PER_FOLD_MIN: usize = 4;
 /// If grouping by name prefix still leaves more rows than this, the names have too little in common, and the secrets
 /// are listed without groups.
 const ROWS_MAX: usize = 2_000;
@@ -43,7 +43,7 @@ const STATES_BY_IMPORTANCE: [SecretState; 8] = [
 /// Sets the rows of `list` to the secrets grouped by name prefix. Returns false, and changes nothing, if there are too
 /// few secrets or their names have too little in common.
 pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
-    if model.cluster.secret_count().saturating_sub(model.secrets.config_count()) <= LISTED_MAX {
+    if model.cluster.secret_count().saturating_sub(model.secrets.config_count()) <= UNFOLDED_SECRETS_MAX {
         return false;
     }
     let Some(parts) = split_by_prefix(model.secrets.entries(), 0..model.secrets.ids.len()) else { return false };
@@ -84,7 +84,7 @@ fn split_by_prefix(entries: &[Entry], range: Range<usize>) -> Option<Vec<Part<'_
         };
         let run = start..start + count;
         match prefix {
-            Some(prefix) if count >= FOLDED_MIN => parts.push(Part::Fold(prefix, run)),
+            Some(prefix) if count >= SECRETS_PER_FOLD_MIN => parts.push(Part::Fold(prefix, run)),
             _ => parts.extend(run.map(Part::Secret)),
         }
         if parts.len() > ROWS_MAX {
@@ -158,7 +158,7 @@ impl RowBuilder<'_> {
 
         // A long fold is divided into further folds. Otherwise its secrets are listed one by one.
         match split_by_prefix(secrets.entries(), range) {
-            Some(parts) if ids.len() > LISTED_MAX => self.add_parts(parts, depth + 1),
+            Some(parts) if ids.len() > UNFOLDED_SECRETS_MAX => self.add_parts(parts, depth + 1),
             _ => self.keys.extend_from_slice(ids),
         }
     }

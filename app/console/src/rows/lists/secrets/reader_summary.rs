@@ -15,7 +15,7 @@ use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Text, bad, dim, plain, warning};
 
 /// The maximum number of symbols for the tasks of a service.
-const DOTS: usize = 6;
+const TASK_DOTS_MAX: usize = 6;
 /// The maximum number of workers that are listed by name. More are only counted.
 const WORKERS_NAMED: usize = 3;
 /// The maximum number of cells that [`cells`] returns.
@@ -79,7 +79,7 @@ pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text
         Dots { count: tasks.len() - verified_count, symbol: symbol::UNDER_WAY, tone: Tone::Accent },
     ];
     vec![
-        dots(&groups, DOTS),
+        dots(&groups, TASK_DOTS_MAX),
         version_text(secret, version, verified_count, tasks.len()),
         workers_text(model, &tasks),
         last_read_text(model, secret, &tasks),

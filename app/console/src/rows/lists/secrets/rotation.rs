@@ -182,7 +182,7 @@ pub fn table(model: &Model) -> Table<'_> {
         .with(Column::new("PROGRAM").optional(3), |row| {
             row.file().map(|file| tasks::file_read_state(model, row.task, file)).unwrap_or_default()
         })
-        .split();
+        .into_columns_and_cell_builder();
 
     let rotation = rotation_on_screen(model);
     let tasks = rotation.map(|rotation| tasks_with_progress(model, rotation)).unwrap_or_default();
@@ -200,7 +200,9 @@ pub fn table(model: &Model) -> Table<'_> {
 }
 
 fn task_row(task: &Task, progress: TaskProgress) -> Row<'_> {
-    Row::new(&task.id, &task.name).at(task.state_since_ms).problem(progress == TaskProgress::Failed)
+    Row::new(&task.id, &task.name)
+        .with_sort_time(task.state_since_ms)
+        .with_problem_flag(progress == TaskProgress::Failed)
 }
 
 /// Draws a bar from the old version to the new one, with the task's symbol at the start, in the middle or at the end.

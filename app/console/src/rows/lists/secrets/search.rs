@@ -84,12 +84,12 @@ fn granted_to_services_named<'a>(model: &'a Model, word: &str) -> BTreeSet<&'a s
 /// Which secrets a list includes before its filter is applied.
 #[derive(Clone, Copy)]
 struct Scope {
-    kinds: Kinds,
+    kinds: IncludedKinds,
     problems_only: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Kinds {
+enum IncludedKinds {
     OnlyConfigs,
     OnlySecrets,
     Both,
@@ -98,23 +98,23 @@ enum Kinds {
 impl Scope {
     fn of_list(model: &Model, id: ListId) -> Self {
         let kinds = match id {
-            ListId::Configs => Kinds::OnlyConfigs,
+            ListId::Configs => IncludedKinds::OnlyConfigs,
             // Without any configs there is nothing to exclude, and the list can use the ids of all secrets as they are.
-            ListId::Secrets if model.secrets.has_configs() => Kinds::OnlySecrets,
-            _ => Kinds::Both,
+            ListId::Secrets if model.secrets.has_configs() => IncludedKinds::OnlySecrets,
+            _ => IncludedKinds::Both,
         };
         Self { kinds, problems_only: model.problems_only }
     }
 
     fn includes_everything(self) -> bool {
-        self.kinds == Kinds::Both && !self.problems_only
+        self.kinds == IncludedKinds::Both && !self.problems_only
     }
 
     fn includes(self, entry: &Entry) -> bool {
         let has_right_kind = match self.kinds {
-            Kinds::OnlyConfigs => entry.is_config,
-            Kinds::OnlySecrets => !entry.is_config,
-            Kinds::Both => true,
+            IncludedKinds::OnlyConfigs => entry.is_config,
+            IncludedKinds::OnlySecrets => !entry.is_config,
+            IncludedKinds::Both => true,
         };
         has_right_kind && (!self.problems_only || entry.state.is_problem())
     }

@@ -50,7 +50,7 @@ pub static SOURCES: Description = Description {
 /// The maximum number of recent checks that the details of a source chart.
 const MAX_CHECKS: usize = 36;
 /// The maximum number of secrets that the details of a source list.
-const MAX_FOLLOWERS: usize = 20;
+const SECRETS_LISTED_MAX: usize = 20;
 /// If a secret gets a new version within this time after its source was checked, the console assumes that the check
 /// fetched that version.
 const SAME_CHECK_MS: i64 = 60_000;
@@ -61,16 +61,16 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
         let Origin::Source(follow) = &entry.origin else { continue };
         // `from` has the form `SOURCE:PATH`.
         let source_name = follow.from.split(':').next().unwrap_or_default();
-        let followers = screen_cache.followers.entry(source_name.to_lowercase()).or_default();
-        followers.ids.push(id.clone());
+        let sourced_secrets = screen_cache.secrets_by_source.entry(source_name.to_lowercase()).or_default();
+        sourced_secrets.ids.push(id.clone());
 
         // The leader does not query the source for a revoked secret, whose current version is 0.
         let is_polled = follow.every_ms > 0 && entry.version > 0;
         if is_polled && let Ok(every_ms) = i64::try_from(follow.every_ms) {
-            keep_minimum(&mut followers.every_ms, every_ms);
+            keep_minimum(&mut sourced_secrets.every_ms, every_ms);
         }
         if let Some((at_ms, Renewal::Automatic { .. })) = entry.due {
-            keep_minimum(&mut followers.next_value_ms, at_ms);
+            keep_minimum(&mut sourced_secrets.next_value_ms, at_ms);
         }
     }
 }
@@ -83,21 +83,21 @@ fn keep_minimum(minimum: &mut Option<i64>, value: i64) {
 
 /// Returns the ids of the secrets that get their values from this source.
 pub fn follower_ids<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
-    match model.screen_cache.followers.get(&source.name().to_lowercase()) {
-        Some(followers) => &followers.ids,
+    match model.screen_cache.secrets_by_source.get(&source.name().to_lowercase()) {
+        Some(sourced_secrets) => &sourced_secrets.ids,
         None => &[],
     }
 }
 
 /// Says when the leader will query the source again. The text is empty if no secret gets its value from the source.
 pub fn next_sync(model: &Model, source: &Source<'_>) -> Text {
-    let Some(followers) = model.screen_cache.followers.get(&source.name().to_lowercase()) else {
+    let Some(sourced_secrets) = model.screen_cache.secrets_by_source.get(&source.name().to_lowercase()) else {
         return Text::default();
     };
-    if let Some(every_ms) = followers.every_ms {
+    if let Some(every_ms) = sourced_secrets.every_ms {
         return next_poll(model, source, every_ms);
     }
-    match followers.next_value_ms {
+    match sourced_secrets.next_value_ms {
         Some(at_ms) if at_ms <= model.now_ms => plain("due now"),
         Some(at_ms) => plain(time::relative(model.now_ms, at_ms)) + dim(", for a new value"),
         None => dim("when one of its secrets is rotated"),
@@ -137,8 +137,8 @@ fn state_text(model: &Model, source: &Source<'_>) -> Text {
 
 fn source_row<'a>(source: &Source<'a>) -> Row<'a> {
     Row::new(&source.credentials.id, source.name())
-        .at(source.credentials.created_at_ms)
-        .problem(source.error().is_some())
+        .with_sort_time(source.credentials.created_at_ms)
+        .with_problem_flag(source.error().is_some())
 }
 
 fn table(model: &Model) -> Table<'_> {
@@ -162,7 +162,7 @@ fn table(model: &Model) -> Table<'_> {
             None if source.needs_credentials() => dim("unknown").into(),
             None => dim("no credentials").into(),
         })
-        .split();
+        .into_columns_and_cell_builder();
     Table::from_objects(columns, Source::all(&model.cluster), source_row, cells).with_empty_hint(
         "no sources yet",
         'n',
@@ -172,7 +172,7 @@ fn table(model: &Model) -> Table<'_> {
 
 /// Draws a small bar chart of the source's recent checks, oldest first, followed by their totals. A bar is low if the
 /// check found no change, medium if it failed, and high if it fetched a new value.
-fn checks_chart(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Text {
+fn checks_chart(model: &Model, source: &Source<'_>, sourced_secrets: &[&Secret]) -> Text {
     let recent_checks = &source.checks[source.checks.len().saturating_sub(MAX_CHECKS)..];
     let Some(oldest) = recent_checks.first() else {
         return dim("none recorded yet; press t to test the source");
@@ -186,7 +186,7 @@ fn checks_chart(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Te
         if !check.error.is_empty() {
             failed_count += 1;
             bars = bars + warning(&medium);
-        } else if fetched_new_value(check, followers) {
+        } else if fetched_new_value(check, sourced_secrets) {
             new_value_count += 1;
             bars = bars + accent(&high);
         } else {
@@ -205,10 +205,10 @@ fn checks_chart(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Te
     text
 }
 
-/// Whether this check of a source seems to have fetched a new value. That is assumed if one of `followers`, the
+/// Whether this check of a source seems to have fetched a new value. That is assumed if one of `sourced_secrets`, the
 /// source's secrets, got a new version right after the check.
-fn fetched_new_value(check: &SourceCheck, followers: &[&Secret]) -> bool {
-    let mut versions = followers.iter().flat_map(|secret| &secret.versions);
+fn fetched_new_value(check: &SourceCheck, sourced_secrets: &[&Secret]) -> bool {
+    let mut versions = sourced_secrets.iter().flat_map(|secret| &secret.versions);
     versions.any(|version| (0..SAME_CHECK_MS).contains(&(version.created_at_ms - check.at_ms)))
 }
 
@@ -219,18 +219,22 @@ pub fn path_in_source(secret: &Secret) -> &str {
     path
 }
 
-/// Returns the first `MAX_FOLLOWERS` secrets that get their values from the source, sorted by name.
+/// Returns the first `SECRETS_LISTED_MAX` secrets that get their values from the source, sorted by name.
 pub fn first_followers<'a>(model: &'a Model, source: &Source<'_>) -> Vec<&'a Secret> {
-    let ids = follower_ids(model, source).iter().take(MAX_FOLLOWERS);
+    let ids = follower_ids(model, source).iter().take(SECRETS_LISTED_MAX);
     ids.filter_map(|id| model.cluster.secrets.get(id)).collect()
 }
 
 /// Returns the error of the source, or else the first error of one of its secrets. It is empty if nothing fails.
-pub fn failure_cause<'a>(source: &Source<'a>, followers: &[&'a Secret]) -> &'a str {
+pub fn failure_cause<'a>(source: &Source<'a>, sourced_secrets: &[&'a Secret]) -> &'a str {
     if let Some(error) = source.error() {
         return error;
     }
-    followers.iter().map(|secret| secret.schedule_error.as_str()).find(|error| !error.is_empty()).unwrap_or_default()
+    sourced_secrets
+        .iter()
+        .map(|secret| secret.schedule_error.as_str())
+        .find(|error| !error.is_empty())
+        .unwrap_or_default()
 }
 
 /// Draws the route of a value from its source to the services, such as `kv/shop#stripe -> stripe_key v2 -> api`.
@@ -249,9 +253,9 @@ fn route_line(model: &Model, secret: &Secret) -> Text {
 
 /// Returns further properties of a source for its details: its recent checks, its address, the next secret to expire,
 /// and who stored its credentials.
-pub fn source_properties(model: &Model, source: &Source<'_>, followers: &[&Secret]) -> Properties<'static> {
+pub fn source_properties(model: &Model, source: &Source<'_>, sourced_secrets: &[&Secret]) -> Properties<'static> {
     // A single check needs no chart, because the source's state already gives its result.
-    let checks = if source.checks.len() == 1 { Text::default() } else { checks_chart(model, source, followers) };
+    let checks = if source.checks.len() == 1 { Text::default() } else { checks_chart(model, source, sourced_secrets) };
     let stored = match source.credentials.current_version() {
         Some(version) => {
             let creator = history::actor_name(&model.cluster, &version.created_by);
@@ -262,14 +266,15 @@ pub fn source_properties(model: &Model, source: &Source<'_>, followers: &[&Secre
     vec![
         ("checks", checks),
         ("address", plain(source.address())),
-        ("next to expire", next_to_expire(model, followers)),
+        ("next to expire", next_to_expire(model, sourced_secrets)),
         (if source.needs_credentials() { "credentials" } else { "settings" }, plain(stored)),
     ]
 }
 
 /// Names the secret whose value expires first, and says when.
-fn next_to_expire(model: &Model, followers: &[&Secret]) -> Text {
-    let expiry_dates = followers.iter().filter_map(|secret| Some((secrets::expires_at_ms(secret)?, &secret.name)));
+fn next_to_expire(model: &Model, sourced_secrets: &[&Secret]) -> Text {
+    let expiry_dates =
+        sourced_secrets.iter().filter_map(|secret| Some((secrets::expires_at_ms(secret)?, &secret.name)));
     match expiry_dates.min() {
         Some((at_ms, name)) => plain(format!("{name}, {}", time::relative(model.now_ms, at_ms))),
         None => Text::default(),
@@ -277,13 +282,13 @@ fn next_to_expire(model: &Model, followers: &[&Secret]) -> Text {
 }
 
 fn details(model: &Model, source: &Source<'_>) -> Details {
-    let follower_count = follower_ids(model, source).len();
+    let secret_count = follower_ids(model, source).len();
     let listed_secrets = first_followers(model, source);
     let mut secret_lines: Vec<Text> = listed_secrets.iter().map(|secret| route_line(model, secret)).collect();
-    if follower_count == 0 {
+    if secret_count == 0 {
         secret_lines.push(dim("none yet: press i to import secrets, or choose this source for a new secret"));
-    } else if follower_count > listed_secrets.len() {
-        secret_lines.push(dim(format!("and {} more", format::number(follower_count - listed_secrets.len()))));
+    } else if secret_count > listed_secrets.len() {
+        secret_lines.push(dim(format!("and {} more", format::number(secret_count - listed_secrets.len()))));
     }
 
     let mut properties = vec![

@@ -53,7 +53,8 @@ pub static VARIABLES: Description = Description {
     ..Description::new(table)
 };
 
-/// Indexes the secrets by variable and environment, and compares each environment with the reference environment.
+/// Indexes the secrets that are named like `prod.DATABASE_URL` by variable and environment. One environment, usually
+/// production, serves as the reference. Also records where the others lack its variables or share a value.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let index = &mut screen_cache.environments;
     let mut variable_counts: BTreeMap<&str, usize> = BTreeMap::new();
@@ -212,7 +213,9 @@ fn table(model: &Model) -> Table<'_> {
 
 fn variable_rows(environments: &Environments) -> Vec<Row<'_>> {
     let variables = environments.variables.keys();
-    variables.map(|variable| Row::new(variable, variable).problem(has_problem(environments, variable))).collect()
+    variables
+        .map(|variable| Row::new(variable, variable).with_problem_flag(has_problem(environments, variable)))
+        .collect()
 }
 
 fn variable_cells(model: &Model, variable: &str) -> Vec<Text> {
@@ -242,6 +245,7 @@ pub fn secret_in<'a>(model: &'a Model, variable: &str, environment: &str) -> Opt
     model.cluster.secrets.get(id)
 }
 
+/// Adds the row's variable to the selection, and its secret in the environment whose column is selected.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     let Some((name, _)) = model.screen_cache.environments.variables.get_key_value(row.key) else { return };
     row.name = Some(name);

@@ -53,10 +53,10 @@ const ALL_VERSIONS: u32 = 0;
 /// The minimum width of the time line.
 const TIME_LINE_MIN: usize = 22;
 /// The total width of the margins, and of the gaps between the four columns.
-const AROUND_COLUMNS: usize = 11;
+const MARGINS_AND_GAPS_WIDTH: usize = 11;
 /// The time line gets the width that the text columns leave. Only this many of the newest versions are measured to find
 /// that width.
-const VERSIONS_MEASURED: usize = 8;
+const MEASURED_VERSIONS_MAX: usize = 8;
 
 /// The maximum number of records that the history of a secret shows.
 const HISTORY_MAX: usize = 40;
@@ -70,18 +70,18 @@ pub fn versions_table<'a>(model: &'a Model, id: &str, width: u16) -> Table<'a> {
     };
     let is_brief = width < WIDE;
     let text_width = text_columns_width(model, &versions, is_brief);
-    let time_line_width = usize::from(width).saturating_sub(text_width + AROUND_COLUMNS).max(TIME_LINE_MIN);
+    let time_line_width = usize::from(width).saturating_sub(text_width + MARGINS_AND_GAPS_WIDTH).max(TIME_LINE_MIN);
 
     let (columns, cells) = Columns::<VersionRow<'_>>::new()
         .with(Column::untitled(), VersionRow::number)
         .with(Column::untitled(), |row| row.phase.status().text())
         .with(Column::untitled().optional(1).time_line(), move |row| row.time_line(time_line_width))
         .with(Column::untitled(), move |row| row.note(is_brief))
-        .split();
+        .into_columns_and_cell_builder();
     Table::from_objects(
         columns,
         versions,
-        |(_, version)| Row::new(version.number.to_string(), &version.name).at(version.created_at_ms),
+        |(_, version)| Row::new(version.number.to_string(), &version.name).with_sort_time(version.created_at_ms),
         move |(secret, version)| cells(&VersionRow::new(model, secret, version)),
     )
 }
@@ -91,7 +91,7 @@ fn text_columns_width(model: &Model, newest_first: &[(&Secret, &Version)], is_br
     let mut number_width = 0;
     let mut status_width = 0;
     let mut note_width = 0;
-    for (secret, version) in newest_first.iter().take(VERSIONS_MEASURED) {
+    for (secret, version) in newest_first.iter().take(MEASURED_VERSIONS_MAX) {
         let row = VersionRow::new(model, secret, version);
         number_width = number_width.max(row.number().width());
         status_width = status_width.max(row.phase.status().text().width());
@@ -373,7 +373,7 @@ pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
         let location = if copies::swarm::copy_of(copy).is_some() {
             FileState::in_swarm(view, copy).symbol() + plain(format!(" {description}"))
         } else if copies::is_rendered(copy) {
-            // An operator has asked for the rendered files, so this copy is not shown as a failure.
+            // An operator had `wardroom render` write the value to files on purpose, so this is not a failure.
             plain(description)
         } else {
             bad(description)
@@ -394,11 +394,11 @@ pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
         .with(Column::untitled(), |copy| plain(&copy.version))
         .with(Column::untitled(), |copy| dim(time::clock_or_day(model.now_ms, copy.since_ms)))
         .with(Column::untitled(), |copy| copy.location.clone())
-        .split();
+        .into_columns_and_cell_builder();
     Table::from_objects(columns, rows, |copy| Row::new(copy.key.clone(), ""), cells)
 }
 
-fn is_receipt(record: &AuditRecord) -> bool {
+fn is_delivery_read_or_erasure(record: &AuditRecord) -> bool {
     matches!(record.event(), Some(Event::Receipt(_) | Event::CopyErased { .. }))
 }
 
@@ -410,7 +410,7 @@ pub fn history_table<'a>(model: &'a Model, secrets: &[&Secret]) -> Table<'a> {
         .with(Column::untitled(), |record| dim(time::clock_or_day(model.now_ms, record.at_ms)))
         .with(Column::untitled().optional(1), |record| plain(history::actor_name(&model.cluster, &record.actor)))
         .with(Column::untitled(), |record| audit::sentence(model, record))
-        .split();
+        .into_columns_and_cell_builder();
     let empty_message = if !Capabilities::of(&model.cluster).chains_audit_records {
         "no changes recorded by wardroom"
     } else if model.has_all_records() {
@@ -422,12 +422,14 @@ pub fn history_table<'a>(model: &'a Model, secrets: &[&Secret]) -> Table<'a> {
         .with_empty_message(empty_message)
 }
 
+/// Lists the newest audit records that are about changes to these secrets.
 fn history_rows<'a>(model: &'a Model, secret_names: &BTreeSet<String>) -> Vec<Row<'a>> {
     // This runs for each frame. Parsing the object of every record would be slow, so first narrow the records down with
     // a cheap prefix test.
     let candidates =
         model.records().rev().filter(|record| secret_names.iter().any(|name| record.object.starts_with(name)));
-    let changes = candidates.filter(|record| !is_receipt(record) && secret_names.contains(record.object_name()));
+    let changes =
+        candidates.filter(|record| !is_delivery_read_or_erasure(record) && secret_names.contains(record.object_name()));
     changes.take(HISTORY_MAX).map(audit::record_row).collect()
 }
 

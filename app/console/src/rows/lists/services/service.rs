@@ -96,10 +96,10 @@ pub const SHOW_GRANTS: Binding = Binding::new("matrix", &[char_key('m')], Action
     .help("which service may read which secret");
 
 /// A service with at most this many tasks shows one dot for each. With more, it shows a bar of this width.
-const DOTS: usize = 10;
+const TASK_DOTS_MAX: usize = 10;
 const ROTATION_BAR_WIDTH: usize = 6;
 /// If the cluster has at least this many services, each stack is collapsed into one row that the user can expand.
-const FOLDED_FROM: usize = 20;
+const SERVICES_TO_FOLD_MIN: usize = 20;
 
 /// Returns the grants of a service, or none if it has no spec.
 pub fn grants_of(service: &Service) -> &[Grant] {
@@ -177,7 +177,7 @@ fn rows(model: &Model) -> Vec<Row<'_>> {
     for (name, stack) in stacks {
         let service_rows = service_rows(model, &all_tasks, stacks::services(model, stack));
         let has_problem = service_rows.iter().any(|row| row.has_problem);
-        rows.push(Row::new(group_key(name), name).problem(has_problem));
+        rows.push(Row::new(group_key(name), name).with_problem_flag(has_problem));
         rows.extend(service_rows);
     }
 
@@ -196,14 +196,14 @@ fn service_rows<'a>(
 ) -> Vec<Row<'a>> {
     let rows = services.into_iter().map(|service| {
         let has_failed = status_of(model, all_tasks, service).failure().is_some();
-        service_row(service).problem(has_failed)
+        service_row(service).with_problem_flag(has_failed)
     });
     rows.collect()
 }
 
 pub fn service_row(service: &Service) -> Row<'_> {
     let labels = service.spec.as_ref().map(|spec| &spec.labels);
-    Row::new(&service.id, format::service_name(service)).at(service.created_at_ms).labels(labels)
+    Row::new(&service.id, format::service_name(service)).with_sort_time(service.created_at_ms).labels(labels)
 }
 
 /// Whether the services are listed below their stacks, which they are unless the list is sorted or filtered.
@@ -217,7 +217,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let previous_selection = list.selected.clone();
     filtering::set_rows(model, id, list, max_rows);
     list.folds.clear();
-    if model.cluster.services.len() < FOLDED_FROM || !is_tree(model, list) {
+    if model.cluster.services.len() < SERVICES_TO_FOLD_MIN || !is_tree(model, list) {
         return;
     }
 
@@ -310,7 +310,7 @@ impl Replicas {
 
     /// Returns a text such as `2 of 3`. In a long list it is padded, so that the task symbols after it line up.
     fn text(&self, model: &Model) -> Text {
-        let width = if model.cluster.services.len() < FOLDED_FROM { 0 } else { "99 of 99".len() };
+        let width = if model.cluster.services.len() < SERVICES_TO_FOLD_MIN { 0 } else { "99 of 99".len() };
         plain(format!("{} of {}", format::number(self.running), format::number(self.desired))).padded(width)
     }
 }
@@ -318,9 +318,9 @@ impl Replicas {
 /// Draws a dot for each active task, and an empty dot for each missing one. Many tasks are drawn as a bar instead.
 fn task_symbols(model: &Model, tasks: &[&Task], replicas: &Replicas) -> Text {
     let mut active_tasks: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
-    if active_tasks.len().max(replicas.desired) > DOTS {
+    if active_tasks.len().max(replicas.desired) > TASK_DOTS_MAX {
         let tone = if replicas.running < replicas.desired { Tone::Warning } else { Tone::Good };
-        return bar(replicas.running as u64, replicas.desired as u64, DOTS, tone);
+        return bar(replicas.running as u64, replicas.desired as u64, TASK_DOTS_MAX, tone);
     }
 
     active_tasks.sort_by_key(|task| task.slot);
@@ -449,7 +449,7 @@ pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
         .with(Column::new("IN MEMORY"), |(service, grant)| in_memory_cell(model, service, grant))
         .with(Column::new("ROTATION").optional(1), |(service, grant)| plain(rotation_effect(service, grant)))
         .with(Column::new("MODE").optional(2), |(_, grant)| dim(readers::permissions(grant)))
-        .split();
+        .into_columns_and_cell_builder();
     Table::new(columns, move || grant_rows(model, service), move |key| Some(cells(&find_grant(model, key)?)))
         .with_empty_hint("this service has no secrets", 'a', "to grant one")
 }
@@ -460,7 +460,7 @@ fn grant_rows<'a>(model: &Model, service: Option<&'a Service>) -> Vec<Row<'a>> {
     for grant in grants_of(service) {
         let key = format!("{}/{}", service.id, grant.target);
         let is_delivered = secrets::is_grant_delivered(&model.cluster, service, grant);
-        rows.push(Row::new(key, &grant.secret_name).problem(!is_delivered));
+        rows.push(Row::new(key, &grant.secret_name).with_problem_flag(!is_delivered));
     }
     rows
 }

@@ -67,11 +67,14 @@ pub fn rows<'a>(view: &ClusterView, users: impl Iterator<Item = SwarmUser<'a>>) 
     let mut users: Vec<SwarmUser<'_>> = users.collect();
     users.sort_by_cached_key(|user| {
         let state = FileState::in_swarm(view, user.file_record);
-        (state == FileState::Unverified, state, Natural(&user.service.name))
+        // Docker confirms no copies, so `Unverified` is the normal state.
+        let is_normal = state == FileState::Unverified;
+        (is_normal, state, Natural(&user.service.name))
     });
     users.iter().map(|user| user_cells(view, user)).collect()
 }
 
+/// Builds the row for a Docker Swarm service that uses a synced secret.
 fn user_cells(view: &ClusterView, user: &SwarmUser<'_>) -> Vec<Text> {
     vec![
         plain(&user.service.name),

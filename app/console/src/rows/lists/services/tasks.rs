@@ -87,10 +87,10 @@ fn build_table<'a>(
             plain(time::age(model.now_ms, task.state_since_ms)).by_age(task.state_since_ms)
         })
         .with(Column::new("WHY").optional(4), |task| state_reason(model, task))
-        .split();
+        .into_columns_and_cell_builder();
     Table::new(columns, move || task_rows(model, &is_listed), move |id| view.tasks.get(id).map(&cells))
         .with_empty_message("no running task")
-        .folded(Fold { noun: "stopped task", is_past: true })
+        .with_summary_row(Fold { noun: "stopped task", is_past: true })
 }
 
 /// Lists the active tasks by service and slot, followed by the stopped tasks, newest first.
@@ -111,8 +111,8 @@ fn task_rows(model: &Model, is_listed: impl Fn(&Task) -> bool) -> Vec<Row<'_>> {
 
 fn task_row(task: &Task) -> Row<'_> {
     Row::new(&task.id, &task.name)
-        .at(task.state_since_ms)
-        .problem(format::task_problem(task).is_some())
+        .with_sort_time(task.state_since_ms)
+        .with_problem_flag(format::task_problem(task).is_some())
         .foldable(!format::is_active(task))
 }
 
@@ -163,7 +163,7 @@ fn time_line(model: &Model, task: &Task, width: u16) -> Text {
             track.mark(file_record.since_ms, symbol::GOOD, Tone::Accent);
         }
     }
-    for at_ms in model.activity.failures_in_slot(task) {
+    for at_ms in model.activity.failure_times_of_replica(task) {
         track.mark(at_ms, symbol::BAD, Tone::Bad);
     }
     track.text()
@@ -319,8 +319,8 @@ fn rotation_rows(model: &Model) -> Vec<Row<'_>> {
         let has_problem = rotation.paused || !matches!(rotation.phase(), RotationPhase::Done | RotationPhase::Rolling);
         let row = Row::new(&rotation.id, &rotation.secret_name)
             .foldable(!is_first_of_secret && rotation.phase() == RotationPhase::Done)
-            .at(rotation.started_at_ms)
-            .problem(has_problem);
+            .with_sort_time(rotation.started_at_ms)
+            .with_problem_flag(has_problem);
         rows.push(row);
     }
     rows
@@ -339,10 +339,10 @@ pub fn rotations_table(model: &Model) -> Table<'_> {
         .with(Column::new("WHY").optional(3), |rotation| {
             if rotation_state(rotation).tone == Tone::Bad { warning(&rotation.message) } else { dim(&rotation.message) }
         })
-        .split();
+        .into_columns_and_cell_builder();
     Table::new(columns, || rotation_rows(model), move |id| model.cluster.rotations.get(id).map(&cells))
         .with_empty_hint("no recent rotations", 'r', "on a secret to start one")
-        .folded(Fold { noun: "earlier rotation", is_past: true })
+        .with_summary_row(Fold { noun: "earlier rotation", is_past: true })
 }
 
 /// Draws a bar that shows how many of the rotation's tasks have the new version.

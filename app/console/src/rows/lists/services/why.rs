@@ -97,14 +97,14 @@ impl Chain<'_> {
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let ScreenId::Why { pairs, task } = model.screen() else { return };
     for GrantCell { service_id, secret_id } in pairs {
-        screen_cache.whys.push(why::explain(&model.cluster, service_id, secret_id, task.as_deref()));
+        screen_cache.delivery_explanations.push(why::explain(&model.cluster, service_id, secret_id, task.as_deref()));
     }
 }
 
 /// Builds all rows of the Why screen.
 pub fn chains(model: &Model) -> Vec<Chain<'_>> {
     let mut chains = Vec::new();
-    for (pair_index, why) in model.screen_cache.whys.iter().enumerate() {
+    for (pair_index, why) in model.screen_cache.delivery_explanations.iter().enumerate() {
         if why.tasks.is_empty() {
             chains.push(service_chain(model, pair_index, why));
         }
@@ -167,7 +167,7 @@ pub fn selected_chain(model: &Model) -> Option<Chain<'_>> {
 /// Builds only the row with this key. The Why screen may have thousands of rows, so building them all would be slow.
 fn find_chain<'a>(model: &'a Model, key: &str) -> Option<Chain<'a>> {
     let RowKey { pair_index, task_id } = RowKey::parse(key)?;
-    let why = model.screen_cache.whys.get(pair_index)?;
+    let why = model.screen_cache.delivery_explanations.get(pair_index)?;
     if why.tasks.is_empty() {
         return Some(service_chain(model, pair_index, why));
     }
@@ -176,13 +176,14 @@ fn find_chain<'a>(model: &'a Model, key: &str) -> Option<Chain<'a>> {
     candidates.map(|task| task_chain(model, pair_index, why, task)).find(|chain| chain.key == key)
 }
 
+/// Builds the table of the Why screen. Each row follows a secret from its grant to the program in one task.
 pub fn table(model: &Model) -> Table<'_> {
-    let whys = &model.screen_cache.whys;
-    let has_several_secrets = whys.iter().any(|why| why.secret != whys[0].secret);
+    let delivery_explanations = &model.screen_cache.delivery_explanations;
+    let has_several_secrets = delivery_explanations.iter().any(|why| why.secret != delivery_explanations[0].secret);
 
     // If every grant is fine, this column is the same in all rows, and may be dropped to make space for long names.
     let mut grant_column = Column::new("MAY READ");
-    if whys.iter().all(|why| why.links.iter().all(|link| link.result == StepResult::Passed)) {
+    if delivery_explanations.iter().all(|why| why.links.iter().all(|link| link.result == StepResult::Passed)) {
         grant_column = grant_column.optional(1);
     }
     let columns = vec![
@@ -198,12 +199,12 @@ pub fn table(model: &Model) -> Table<'_> {
         || chains(model).into_iter().map(chain_row).collect(),
         move |key| Some(chain_cells(&find_chain(model, key)?, has_several_secrets)),
     )
-    .linked()
+    .with_lines_between_cells()
 }
 
 fn chain_row(chain: Chain<'_>) -> Row<'_> {
     let has_problem = chain.problem().is_some();
-    Row::new(chain.key, format!("{} {}", chain.name, chain.secret)).problem(has_problem)
+    Row::new(chain.key, format!("{} {}", chain.name, chain.secret)).with_problem_flag(has_problem)
 }
 
 /// For each column of the Why screen after the task's name, the delivery steps that the column covers.

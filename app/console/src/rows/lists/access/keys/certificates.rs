@@ -37,7 +37,7 @@ pub fn find_certificate<'a>(model: &'a Model, key: &str) -> Option<&'a Certifica
 }
 
 /// Whether the health check `check` has reported a problem with the object that has this name.
-pub(super) fn is_reported(model: &Model, check: Check, name: &str) -> bool {
+pub(super) fn has_finding(model: &Model, check: Check, name: &str) -> bool {
     model.problems.iter().any(|finding| finding.check == check && finding.object_name() == Some(name))
 }
 
@@ -119,7 +119,7 @@ fn operator_certificate(model: &Model, operator: &Operator) -> Certificate {
 fn find_problem(model: &Model, name: &str, issuer: &str, expires_soon: bool) -> Option<CertificateProblem> {
     if expires_soon {
         Some(CertificateProblem::Expiring)
-    } else if is_reported(model, Check::FutureCertificate, name) {
+    } else if has_finding(model, Check::FutureCertificate, name) {
         Some(CertificateProblem::NotValidYet)
     } else if members::is_old_root(&model.cluster, issuer) {
         Some(CertificateProblem::OlderRoot)
@@ -176,7 +176,7 @@ fn table(model: &Model) -> Table<'_> {
     let (columns, cells) = Columns::<Certificate>::new()
         .with(Column::untitled(), |certificate| plain(&certificate.name))
         .with(Column::untitled(), remark)
-        .split();
+        .into_columns_and_cell_builder();
     Table::new(
         columns,
         || model.screen_cache.keys.certificates.iter().map(certificate_row).collect(),
@@ -185,7 +185,7 @@ fn table(model: &Model) -> Table<'_> {
 }
 
 fn certificate_row(certificate: &Certificate) -> Row<'_> {
-    Row::new(&certificate.key, &certificate.name).problem(certificate.problem.is_some())
+    Row::new(&certificate.key, &certificate.name).with_problem_flag(certificate.problem.is_some())
 }
 
 /// Returns where Enter leads: to the node or operator that holds the certificate. For a row that stands for several

@@ -26,13 +26,13 @@ fn table(model: &Model) -> Table<'_> {
         .with(Column::new("CHANGE"), |change| plain(&change.description))
         .with(Column::new("DONE"), |change| progress_cell(change))
         .with(Column::new("PENDING").optional(1), |change| first_pending_node(change))
-        .split();
+        .into_columns_and_cell_builder();
     let changes = model.screen_cache.keys.changes.iter().collect();
     Table::from_objects(columns, changes, |change| change_row(change), cells).with_empty_message("none recently")
 }
 
 fn change_row(change: &KeyChange) -> Row<'_> {
-    Row::new(&change.key, &change.description).at(change.at_ms).problem(!change.is_done())
+    Row::new(&change.key, &change.description).with_sort_time(change.at_ms).with_problem_flag(!change.is_done())
 }
 
 fn progress_cell(change: &KeyChange) -> Cell {
@@ -44,12 +44,12 @@ fn progress_cell(change: &KeyChange) -> Cell {
 /// Shows the progress of the first node that has not applied the change yet.
 fn first_pending_node(change: &KeyChange) -> Text {
     match change.nodes.iter().find(|node| !node.is_done()) {
-        Some(node) => dim(progress_line(node)),
+        Some(node) => dim(node_progress_text(node)),
         None => Text::default(),
     }
 }
 
-fn progress_line(node: &NodeProgress) -> String {
+fn node_progress_text(node: &NodeProgress) -> String {
     format!("{}: {}", node.hostname, node.status_text)
 }
 
@@ -57,7 +57,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let change = key_changes::find_by_key(&model.cluster, row.key)?;
     let mut properties = Vec::new();
     for node in &change.nodes {
-        let line = progress_line(node);
+        let line = node_progress_text(node);
         properties.push(("", if node.is_done() { plain(line) } else { warning(line) }));
     }
     Some(Details::new(&change.description, properties))

@@ -10,7 +10,7 @@ use wardroom_view::{Capabilities, copies, format, time};
 use super::theft::Protection;
 use super::{AUTOLOCK, LOCK, ROTATE_DISK_KEYS, ROTATE_KEY, ROTATE_ROOT, SHOW_UNLOCK_KEY, values};
 use crate::input::{Code, char_key, key};
-use crate::model::key_cache::{Item, Opens, Theft};
+use crate::model::key_cache::{Opens, StolenItem, Theft};
 use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, ScreenId, Tab};
 use crate::rows::binding::{Action, Binding};
@@ -49,9 +49,9 @@ pub static KEYS: Description = Description {
 
 // The identifiers of the rows in this list. The rotate action uses the part before the slash to decide what kind of key
 // to rotate.
-const UNLOCK: &str = "unlock-key";
-const DISK: &str = "disk/";
-const SWARM_DISKS: &str = "unreported";
+const UNLOCK_ROW: &str = "unlock-key";
+const DISK_ROW_PREFIX: &str = "disk/";
+const SWARM_DISKS_ROW: &str = "unreported";
 pub const MASTER: &str = "master";
 pub const VERSION: &str = "secret/chosen";
 
@@ -74,9 +74,9 @@ enum LayerKind {
 impl LayerKind {
     fn row_key(&self) -> String {
         match self {
-            Self::Unlock => UNLOCK.to_owned(),
-            Self::Disk { node_id } => format!("{DISK}{node_id}"),
-            Self::SwarmDisks => SWARM_DISKS.to_owned(),
+            Self::Unlock => UNLOCK_ROW.to_owned(),
+            Self::Disk { node_id } => format!("{DISK_ROW_PREFIX}{node_id}"),
+            Self::SwarmDisks => SWARM_DISKS_ROW.to_owned(),
             Self::Master => MASTER.to_owned(),
             Self::Version => VERSION.to_owned(),
         }
@@ -84,11 +84,11 @@ impl LayerKind {
 
     fn from_row_key(key: &str) -> Option<Self> {
         Some(match key {
-            UNLOCK => Self::Unlock,
-            SWARM_DISKS => Self::SwarmDisks,
+            UNLOCK_ROW => Self::Unlock,
+            SWARM_DISKS_ROW => Self::SwarmDisks,
             MASTER => Self::Master,
             VERSION => Self::Version,
-            _ => Self::Disk { node_id: key.strip_prefix(DISK)?.to_owned() },
+            _ => Self::Disk { node_id: key.strip_prefix(DISK_ROW_PREFIX)?.to_owned() },
         })
     }
 }
@@ -167,10 +167,10 @@ impl Layer {
     pub fn is_exposed_by(&self, theft: &Theft) -> bool {
         let is_master_or_inside = matches!(self.kind, LayerKind::Master | LayerKind::Version);
         match (&theft.item, theft.opens) {
-            (Item::UnlockKey, _) => self.kind == LayerKind::Unlock,
-            (Item::Disk | Item::DiskAndKey, Opens::Everything) => true,
+            (StolenItem::UnlockKey, _) => self.kind == LayerKind::Unlock,
+            (StolenItem::Disk | StolenItem::DiskAndKey, Opens::Everything) => true,
             // A backup contains the master key, and a machine that joins as a manager receives it.
-            (Item::BackupAndKey, _) | (Item::JoinToken(_), Opens::Everything) => is_master_or_inside,
+            (StolenItem::BackupAndKey, _) | (StolenItem::JoinToken(_), Opens::Everything) => is_master_or_inside,
             // The other stolen items reveal no encryption key. At most, they reveal values that a manager has already
             // decrypted.
             _ => false,
@@ -201,7 +201,7 @@ fn unlock_key(model: &Model) -> Layer {
     Layer {
         note: unlock_key_note(model, &protection),
         alert: unlock_key_warning(view, &protection).map(Alert::Warning),
-        is_broken: protection.is_readable(),
+        is_broken: protection.has_readable_disk(),
         ..Layer::new(LayerKind::Unlock, "Unlock key", Tone::ThirdTask, purpose)
     }
 }
@@ -224,7 +224,7 @@ fn unlock_key_note(model: &Model, protection: &Protection) -> String {
         let has_key = Capabilities::of(view).always_has_unlock_key;
         return if has_key { "unencrypted on disk".to_owned() } else { "none".to_owned() };
     }
-    if protection.is_readable() {
+    if protection.has_readable_disk() {
         return String::new();
     }
     match &model.screen_cache.keys.unlock_key_form {
@@ -233,6 +233,7 @@ fn unlock_key_note(model: &Model, protection: &Protection) -> String {
     }
 }
 
+/// Builds the layer of encryption for one manager's disk key. It is drawn as broken while the manager is unreachable.
 fn disk_key(model: &Model, manager: &ManagerKeyInfo<'_>) -> Layer {
     let hostname = &manager.node.hostname;
     let kind = LayerKind::Disk { node_id: manager.node.id.clone() };
@@ -290,6 +291,7 @@ fn disk_alert(model: &Model, manager: &ManagerKeyInfo<'_>) -> Option<Alert> {
     Some(Alert::Warning(warning.to_owned()))
 }
 
+/// Builds the layer of encryption for the master key. It counts the version keys only once all secrets are loaded.
 fn master_key(model: &Model) -> Layer {
     let has_all_secrets = model.cluster.left_out.all == 0;
     let purpose = if has_all_secrets {
@@ -330,7 +332,7 @@ fn version_key(secret: Option<&Secret>) -> Layer {
 }
 
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
-    screen_cache.keys.version_keys = model.secrets.entries().iter().map(|entry| entry.data_keys).sum();
+    screen_cache.keys.version_keys = model.secrets.entries().iter().map(|entry| entry.version_key_count).sum();
     screen_cache.keys.unlock_key_form = last_shown_form(&model.cluster);
 }
 
@@ -357,7 +359,7 @@ fn table(model: &Model) -> Table<'_> {
 }
 
 fn layer_row<'a>(layer: Layer) -> Row<'a> {
-    Row::new(layer.key, layer.name).problem(layer.alert.is_some())
+    Row::new(layer.key, layer.name).with_problem_flag(layer.alert.is_some())
 }
 
 /// Adds the row's object to the selection: the secret for the row of the version key, and the manager for the row of a
@@ -370,6 +372,7 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     }
 }
 
+/// Returns where Enter leads: to the dialog that shows the unlock key, or to the key's secret or manager.
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
     match LayerKind::from_row_key(row.key)? {
         LayerKind::Unlock if !model.is_read_only() => Some(Destination::UnlockKey),

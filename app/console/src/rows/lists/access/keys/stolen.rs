@@ -6,7 +6,7 @@ use wardroom_view::access::OperatorAccess;
 use wardroom_view::{format, secrets};
 
 use super::{AUTOLOCK, theft};
-use crate::model::key_cache::{Item, Opens, Theft};
+use crate::model::key_cache::{Opens, StolenItem, Theft};
 use crate::model::screen_cache::ScreenCache;
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model, ScreenId};
@@ -47,19 +47,19 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 
     let is_backup_count_known = backup.is_some() && view.left_out.all == 0;
     let secrets_in_backup = if is_backup_count_known { Some(count_in_backup) } else { None };
-    screen_cache.keys.secrets = secret_count;
+    screen_cache.keys.secret_count = secret_count;
     screen_cache.keys.thefts = theft::possible_thefts(model, secrets_in_backup);
 }
 
-fn row_key(item: &Item) -> &str {
+fn row_key(item: &StolenItem) -> &str {
     match item {
-        Item::Disk => "disk",
-        Item::UnlockKey => "unlock-key",
-        Item::DiskAndKey => "disk-and-key",
-        Item::Backup => "backup",
-        Item::BackupAndKey => "backup-and-key",
-        Item::Worker(id) | Item::Operator(id) => id,
-        Item::JoinToken(role) => role.label(),
+        StolenItem::Disk => "disk",
+        StolenItem::UnlockKey => "unlock-key",
+        StolenItem::DiskAndKey => "disk-and-key",
+        StolenItem::Backup => "backup",
+        StolenItem::BackupAndKey => "backup-and-key",
+        StolenItem::Worker(id) | StolenItem::Operator(id) => id,
+        StolenItem::JoinToken(role) => role.label(),
     }
 }
 
@@ -77,16 +77,16 @@ pub fn exposes(model: &Model, theft: &Theft, secret: &Secret) -> bool {
     match (&theft.item, theft.opens) {
         (_, Opens::Nothing | Opens::Unknown) => false,
         (_, Opens::Everything) => true,
-        (Item::Worker(id), _) => {
+        (StolenItem::Worker(id), _) => {
             let mut files = view.file_records.owned_by(&secret.id).chain(view.insertions.owned_by(&secret.id));
             files.any(|file| file.node_id == *id && file.version == secret.current && secrets::may_be_in_memory(file))
         }
-        (Item::Operator(id), _) => view
+        (StolenItem::Operator(id), _) => view
             .operators
             .get(id)
             .is_some_and(|operator| OperatorAccess::new(view, operator).reason_for(secret).is_some()),
         // The worker token. A thief's worker may be assigned any task, and so receive any secret that is granted.
-        (Item::JoinToken(_), _) => view.services_granted(&secret.id).next().is_some(),
+        (StolenItem::JoinToken(_), _) => view.services_granted(&secret.id).next().is_some(),
         // The only item left is a backup stolen together with its key. It exposes the values that were created before
         // the newest backup. If no backup is on record, assume that it contains every value.
         _ => theft::newest_backup(view).is_none_or(|backup| secrets::value_created_at_ms(secret) <= backup.at_ms),
@@ -101,6 +101,7 @@ pub fn first_step<'a>(model: &Model, theft: &'a Theft) -> Option<&'a str> {
     if is_admin && !model.is_read_only() { theft.fix.command.as_deref() } else { None }
 }
 
+/// Chooses a colour by how many secrets a stolen item exposes: none, some, or possibly all.
 fn exposure_tone(opens: Opens) -> Tone {
     match opens {
         Opens::Nothing | Opens::Exactly(0) | Opens::UpTo(0) => Tone::Good,
@@ -161,7 +162,7 @@ fn sort_value(opens: Opens, total: usize) -> usize {
 }
 
 fn table(model: &Model) -> Table<'_> {
-    let total = model.screen_cache.keys.secrets;
+    let total = model.screen_cache.keys.secret_count;
     let is_wide = model.size.width >= WIDE;
     let (mut columns, cells) = Columns::<Theft>::new()
         .with(Column::new("STOLEN"), |theft| plain(&theft.name))
@@ -171,7 +172,7 @@ fn table(model: &Model) -> Table<'_> {
         .with(Column::untitled().optional(1), move |theft| {
             exposure_bar(theft.opens, total).by_number(sort_value(theft.opens, total))
         })
-        .split();
+        .into_columns_and_cell_builder();
     // A narrow list has no column for the bars. The rows still have a cell for them, so that sorting by that column
     // continues to work.
     if !is_wide {
@@ -185,35 +186,38 @@ fn table(model: &Model) -> Table<'_> {
 }
 
 fn theft_row(theft: &Theft) -> Row<'_> {
-    Row::new(row_key(&theft.item), &theft.name).problem(exposure_tone(theft.opens) != Tone::Good)
+    Row::new(row_key(&theft.item), &theft.name).with_problem_flag(exposure_tone(theft.opens) != Tone::Good)
 }
 
+/// Adds the stolen worker, operator or join token to the selection, so that the user's actions apply to it.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     match find_theft(model, row.key).map(|theft| &theft.item) {
-        Some(Item::Worker(id)) => row.node = model.cluster.nodes.get(id),
-        Some(Item::Operator(id)) => row.operator = model.cluster.operators.get(id),
-        Some(Item::JoinToken(role)) => row.token_role = Some(*role),
+        Some(StolenItem::Worker(id)) => row.node = model.cluster.nodes.get(id),
+        Some(StolenItem::Operator(id)) => row.operator = model.cluster.operators.get(id),
+        Some(StolenItem::JoinToken(role)) => row.token_role = Some(*role),
         _ => {}
     }
 }
 
+/// Returns where Enter leads: to the screen or dialog of the item that the row imagines to be stolen.
 fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
     Some(match &find_theft(model, row.key)?.item {
-        Item::UnlockKey if model.is_read_only() => return None,
-        Item::UnlockKey => Destination::UnlockKey,
-        Item::Disk | Item::DiskAndKey => Destination::Screen(ScreenId::Raft),
-        Item::Backup | Item::BackupAndKey => Destination::Screen(ScreenId::Backups),
-        Item::Worker(id) => Destination::Screen(ScreenId::Node(id.clone())),
-        Item::Operator(id) => Destination::Row(ScreenId::People, id.clone()),
-        Item::JoinToken(role) => Destination::Row(ScreenId::Join, role.label().to_owned()),
+        StolenItem::UnlockKey if model.is_read_only() => return None,
+        StolenItem::UnlockKey => Destination::UnlockKey,
+        StolenItem::Disk | StolenItem::DiskAndKey => Destination::Screen(ScreenId::Raft),
+        StolenItem::Backup | StolenItem::BackupAndKey => Destination::Screen(ScreenId::Backups),
+        StolenItem::Worker(id) => Destination::Screen(ScreenId::Node(id.clone())),
+        StolenItem::Operator(id) => Destination::Row(ScreenId::People, id.clone()),
+        StolenItem::JoinToken(role) => Destination::Row(ScreenId::Join, role.label().to_owned()),
     })
 }
 
+/// Explains the selected "what if this is stolen" row: which secrets the thief could read, why, and what to do.
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let theft = find_theft(model, row.key)?;
     let with_noun = true;
     let properties = vec![
-        ("exposes", exposure_text(theft.opens, model.screen_cache.keys.secrets, with_noun)),
+        ("exposes", exposure_text(theft.opens, model.screen_cache.keys.secret_count, with_noun)),
         ("why", plain(&theft.reason)),
         (if theft.fix.is_preventive { "to prevent it" } else { "afterwards" }, plain(theft.fix.steps)),
         ("first step", plain(theft.fix.command.as_deref().unwrap_or_default())),

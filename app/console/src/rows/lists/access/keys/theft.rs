@@ -13,7 +13,7 @@ use wardroom_view::{Capabilities, copies, keys, members, secrets, time};
 
 use super::tokens;
 use crate::model::Model;
-use crate::model::key_cache::{Fix, Item, Opens, Theft};
+use crate::model::key_cache::{Opens, StolenItem, Theft, TheftAdvice};
 use crate::operations::lookup::node_reference;
 
 /// The maximum number of workers that are listed. Those with the most secrets are chosen.
@@ -57,30 +57,30 @@ impl Protection {
     }
 
     /// Whether a disk is known to be readable without the unlock key.
-    pub fn is_readable(&self) -> bool {
+    pub fn has_readable_disk(&self) -> bool {
         matches!(self, Self::Off | Self::Unconfirmed | Self::NotAppliedOn(_))
     }
 }
 
-impl Fix {
+impl TheftAdvice {
     /// Creates advice on what to do after a theft. `steps` describes it in words, and `command` carries out the first
     /// step.
-    fn afterwards(steps: &'static str, command: impl Into<String>) -> Self {
+    fn after_theft(steps: &'static str, command: impl Into<String>) -> Self {
         Self { is_preventive: false, steps, command: Some(command.into()) }
     }
 
     /// Creates advice on what to do now, so that a future theft would expose nothing.
-    fn beforehand(steps: &'static str, command: &str) -> Self {
-        Self { is_preventive: true, ..Self::afterwards(steps, command) }
+    fn preventive(steps: &'static str, command: &str) -> Self {
+        Self { is_preventive: true, ..Self::after_theft(steps, command) }
     }
 
     /// Creates advice on what to do after a theft, without a command to run.
-    fn advice(steps: &'static str) -> Self {
+    fn without_command(steps: &'static str) -> Self {
         Self { is_preventive: false, steps, command: None }
     }
 
-    fn autolock() -> Self {
-        Self::beforehand("Turn autolock on.", "wardroom swarm update --autolock=true")
+    fn enable_autolock() -> Self {
+        Self::preventive("Turn autolock on.", "wardroom swarm update --autolock=true")
     }
 }
 
@@ -117,12 +117,12 @@ fn disk_theft(protection: &Protection) -> Theft {
         Protection::Off => (
             Opens::Everything,
             "Autolock is off, so the key to the data is on the same disk as the data.".to_owned(),
-            Fix::autolock(),
+            TheftAdvice::enable_autolock(),
         ),
         Protection::Unconfirmed => (
             Opens::Everything,
             "Autolock has no effect until the unlock key is confirmed, so the disk still holds its key.".to_owned(),
-            Fix::beforehand("Show the unlock key, store it, and confirm it.", "wardroom swarm unlock-key"),
+            TheftAdvice::preventive("Show the unlock key, store it, and confirm it.", "wardroom swarm unlock-key"),
         ),
         Protection::NotAppliedOn(names) => (
             Opens::Everything,
@@ -130,58 +130,76 @@ fn disk_theft(protection: &Protection) -> Theft {
                 "Autolock is not in effect on {} yet, so the key is still on the disk.",
                 copies::abbreviated_list(names)
             ),
-            Fix::beforehand("Check that every manager is running.", "wardroom raft status"),
+            TheftAdvice::preventive("Check that every manager is running.", "wardroom raft status"),
         ),
         Protection::Unknown => (
             Opens::Unknown,
             "Autolock is on, but a manager has not reported whether its disk needs the unlock key.".to_owned(),
-            Fix::beforehand("Check that every manager is running.", "wardroom raft status"),
+            TheftAdvice::preventive("Check that every manager is running.", "wardroom raft status"),
         ),
         Protection::Full => (
             Opens::Nothing,
             "Autolock is on, so a thief also needs the unlock key. Disk copies made before autolock are still readable."
                 .to_owned(),
-            Fix::afterwards(
+            TheftAdvice::after_theft(
                 "Rotate the unlock key and destroy the old one. Remove the affected manager.",
                 ROTATE_UNLOCK_KEY,
             ),
         ),
     };
-    Theft { item: Item::Disk, name: "a manager's disk".to_owned(), opens, reason, fix }
+    Theft { item: StolenItem::Disk, name: "a manager's disk".to_owned(), opens, reason, fix }
 }
 
+/// Describes what a thief could read with the unlock key alone, and what to do about it.
 fn unlock_key_theft(view: &ClusterView) -> Theft {
     let reason =
         "The unlock key and its shares are useless without a manager's disk or a copy of that disk.".to_owned();
     let fix = if keys::is_autolock_on(view) {
-        Fix::afterwards("Rotate the unlock key. The old key can still decrypt older disk copies.", ROTATE_UNLOCK_KEY)
+        TheftAdvice::after_theft(
+            "Rotate the unlock key. The old key can still decrypt older disk copies.",
+            ROTATE_UNLOCK_KEY,
+        )
     } else {
-        Fix::advice("Nothing, because the key is not in use while autolock is off.")
+        TheftAdvice::without_command("Nothing, because the key is not in use while autolock is off.")
     };
-    Theft { item: Item::UnlockKey, name: "the unlock key".to_owned(), opens: Opens::Nothing, reason, fix }
+    Theft { item: StolenItem::UnlockKey, name: "the unlock key".to_owned(), opens: Opens::Nothing, reason, fix }
 }
 
+/// Describes what a thief could read with both a manager's disk and the unlock key, and what to do about it.
 fn disk_and_key_theft(view: &ClusterView) -> Theft {
     let reason = "The unlock key decrypts the disk, which holds every stored version of every secret.".to_owned();
     let fix = if keys::is_autolock_on(view) {
-        Fix::afterwards(
+        TheftAdvice::after_theft(
             "Rotate the unlock key, remove the manager, then rotate the root CA and every secret.",
             ROTATE_UNLOCK_KEY,
         )
     } else {
-        Fix::afterwards("Remove the manager, then rotate the root CA and every secret.", "wardroom swarm ca --rotate")
+        TheftAdvice::after_theft(
+            "Remove the manager, then rotate the root CA and every secret.",
+            "wardroom swarm ca --rotate",
+        )
     };
-    Theft { item: Item::DiskAndKey, name: "disk and unlock key".to_owned(), opens: Opens::Everything, reason, fix }
+    Theft {
+        item: StolenItem::DiskAndKey,
+        name: "disk and unlock key".to_owned(),
+        opens: Opens::Everything,
+        reason,
+        fix,
+    }
 }
 
+/// Describes what a thief could read with a backup but without its key, and what to do about it.
 fn backup_theft() -> Theft {
     Theft {
-        item: Item::Backup,
+        item: StolenItem::Backup,
         name: "a backup".to_owned(),
         opens: Opens::Nothing,
         reason: "A backup is encrypted before it leaves the manager. Only its passphrase or age key can decrypt it."
             .to_owned(),
-        fix: Fix::afterwards("Use a different passphrase or age key for new backups.", "wardroom backup create"),
+        fix: TheftAdvice::after_theft(
+            "Use a different passphrase or age key for new backups.",
+            "wardroom backup create",
+        ),
     }
 }
 
@@ -196,11 +214,11 @@ fn backup_and_key_theft(view: &ClusterView, secrets_in_backup: Option<usize>) ->
         None => "No backup has been recorded.".to_owned(),
     };
     Theft {
-        item: Item::BackupAndKey,
+        item: StolenItem::BackupAndKey,
         name: "backup and its key".to_owned(),
         opens: Opens::Backup(secrets_in_backup),
         reason: format!("A backup contains all secrets and keys, and does not need the unlock key. {count_note}"),
-        fix: Fix::afterwards(
+        fix: TheftAdvice::after_theft(
             "Rotate the root CA, which also replaces the join tokens. Then rotate every secret.",
             "wardroom swarm ca --rotate",
         ),
@@ -209,8 +227,9 @@ fn backup_and_key_theft(view: &ClusterView, secrets_in_backup: Option<usize>) ->
 
 /// Describes what a thief could read by joining the cluster with the join token for this role.
 fn join_token_theft(view: &ClusterView, role: Role, now_ms: i64) -> Theft {
-    let is_spent = members::join_token(view, role).is_some_and(|token| tokens::is_spent(token, now_ms));
-    let (opens, reason) = if is_spent {
+    let is_expired_or_used_up =
+        members::join_token(view, role).is_some_and(|token| tokens::is_expired_or_used_up(token, now_ms));
+    let (opens, reason) = if is_expired_or_used_up {
         (Opens::Nothing, "The token has expired or is used up, so no machine can join with it.")
     } else if role == Role::Manager {
         (Opens::Everything, "Anyone with this token can join as a manager and get every secret.")
@@ -220,16 +239,16 @@ fn join_token_theft(view: &ClusterView, role: Role, now_ms: i64) -> Theft {
             "Anyone with this token can join as a worker and get the secrets of the tasks placed on that worker.",
         )
     };
-    let fix = if is_spent {
-        Fix::advice("Remove any nodes that you do not recognize.")
+    let fix = if is_expired_or_used_up {
+        TheftAdvice::without_command("Remove any nodes that you do not recognize.")
     } else {
-        Fix::afterwards(
+        TheftAdvice::after_theft(
             "Rotate the token, and remove any nodes that you do not recognize.",
             format!("wardroom swarm join-token --rotate {}", role.label()),
         )
     };
     let name = format!("the {} token", role.label());
-    Theft { item: Item::JoinToken(role), name, opens, reason: reason.to_owned(), fix }
+    Theft { item: StolenItem::JoinToken(role), name, opens, reason: reason.to_owned(), fix }
 }
 
 fn granted_secret_count(view: &ClusterView) -> usize {
@@ -273,6 +292,7 @@ fn workers_with_secret_names(view: &ClusterView) -> Vec<(&Node, Vec<&str>)> {
     workers
 }
 
+/// Describes what root on a stolen worker could read. `secret_names` are the secrets in the worker's memory.
 fn worker_theft(node: &Node, secret_names: &[&str]) -> Theft {
     let names: Vec<String> = secret_names.iter().map(|name| (*name).to_owned()).collect();
     let reason = if names.is_empty() {
@@ -282,11 +302,11 @@ fn worker_theft(node: &Node, secret_names: &[&str]) -> Theft {
     };
     let command = format!("wardroom node rm --force {}", quoted(node_reference(node)));
     Theft {
-        item: Item::Worker(node.id.clone()),
+        item: StolenItem::Worker(node.id.clone()),
         name: node.hostname.clone(),
         opens: Opens::Exactly(names.len()),
         reason,
-        fix: Fix::afterwards("Remove the node, then rotate the secrets it held.", command),
+        fix: TheftAdvice::after_theft("Remove the node, then rotate the secrets it held.", command),
     }
 }
 
@@ -296,31 +316,37 @@ fn operator_thefts(model: &Model) -> Vec<Theft> {
     let mut operators: Vec<&Operator> =
         model.cluster.operators.values().filter(|operator| operator.unix_user.is_empty()).collect();
     operators.sort_by_key(|operator| (operator.role() == OperatorRole::Runner, Natural(operator.name.as_str())));
-    let mut team_counts = TeamCounts::new();
-    operators.into_iter().map(|operator| operator_theft(model, operator, &mut team_counts)).collect()
+    let mut counts_by_team = SecretCountsByTeam::new();
+    operators.into_iter().map(|operator| operator_theft(model, operator, &mut counts_by_team)).collect()
 }
 
 /// Caches how many secrets each team can read, by the team's name. The number is the same for all of its members.
-type TeamCounts<'a> = BTreeMap<&'a str, usize>;
+type SecretCountsByTeam<'a> = BTreeMap<&'a str, usize>;
 
-fn operator_theft<'a>(model: &Model, operator: &'a Operator, team_counts: &mut TeamCounts<'a>) -> Theft {
-    let (opens, reason) = operator_exposure(model, operator, team_counts);
+/// Describes what a thief could read with the operator's certificate or token, and what to do about it.
+/// `counts_by_team` caches how many secrets the members of each team can read.
+fn operator_theft<'a>(model: &Model, operator: &'a Operator, counts_by_team: &mut SecretCountsByTeam<'a>) -> Theft {
+    let (opens, reason) = operator_exposure(model, operator, counts_by_team);
     let (credential, steps) = if operator.role() == OperatorRole::Runner {
         ("token", "Renew the token, which revokes the old one. Rotate the secrets it could read.")
     } else {
         ("certificate", "Renew the certificate, which revokes the old one. Rotate the secrets it could read.")
     };
     Theft {
-        item: Item::Operator(operator.id.clone()),
+        item: StolenItem::Operator(operator.id.clone()),
         name: format!("{}'s {credential}", operator.name),
         opens,
         reason,
-        fix: Fix::afterwards(steps, format!("wardroom operator renew {}", quoted(&operator.name))),
+        fix: TheftAdvice::after_theft(steps, format!("wardroom operator renew {}", quoted(&operator.name))),
     }
 }
 
 /// Returns what a thief can read with the operator's certificate or token, and the reason.
-fn operator_exposure<'a>(model: &Model, operator: &'a Operator, team_counts: &mut TeamCounts<'a>) -> (Opens, String) {
+fn operator_exposure<'a>(
+    model: &Model,
+    operator: &'a Operator,
+    counts_by_team: &mut SecretCountsByTeam<'a>,
+) -> (Opens, String) {
     let (_, expires_ms) = members::operator_lifetime(operator);
     if expires_ms > 0 && expires_ms <= model.now_ms {
         return (Opens::Nothing, "This credential has expired, so the managers refuse it.".to_owned());
@@ -335,7 +361,7 @@ fn operator_exposure<'a>(model: &Model, operator: &'a Operator, team_counts: &mu
         }
         (OperatorRole::Operator, Some(team)) => {
             let count =
-                *team_counts.entry(&operator.team).or_insert_with(|| member_secret_count(model, operator, team));
+                *counts_by_team.entry(&operator.team).or_insert_with(|| member_secret_count(model, operator, team));
             let reason = format!(
                 "A member can read the secrets that team {} owns and the secrets granted to its services.",
                 team.name

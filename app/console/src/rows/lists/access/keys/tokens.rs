@@ -6,7 +6,7 @@ use wardroom_api::{ClusterView, Labeled};
 use wardroom_view::attention::Check;
 use wardroom_view::{Capabilities, format, members, time};
 
-use super::certificates::is_reported;
+use super::certificates::has_finding;
 use crate::input::char_key;
 use crate::model::{Model, ScreenId};
 use crate::operations::OperationId;
@@ -36,7 +36,7 @@ pub fn find_token<'a>(view: &'a ClusterView, key: &str) -> Option<&'a JoinTokenI
 }
 
 /// Whether the join token has expired or is used up. An expiry time or a `max_uses` of 0 means that there is no limit.
-pub fn is_spent(token: &JoinTokenInfo, now_ms: i64) -> bool {
+pub fn is_expired_or_used_up(token: &JoinTokenInfo, now_ms: i64) -> bool {
     let has_expired = token.expires_at_ms > 0 && token.expires_at_ms <= now_ms;
     let is_used_up = token.max_uses > 0 && token.uses >= token.max_uses;
     has_expired || is_used_up
@@ -44,7 +44,7 @@ pub fn is_spent(token: &JoinTokenInfo, now_ms: i64) -> bool {
 
 /// Whether a health check has reported a problem with this join token.
 pub fn needs_rotation(model: &Model, token: &JoinTokenInfo) -> bool {
-    is_reported(model, Check::JoinToken, token.role().label())
+    has_finding(model, Check::JoinToken, token.role().label())
 }
 
 /// Returns the note beside a token: that it needs rotation, or else how often it was used.
@@ -70,7 +70,7 @@ fn format_uses(token: &JoinTokenInfo) -> String {
 
 fn token_row<'a>(model: &Model, token: &JoinTokenInfo) -> Row<'a> {
     let role = token.role().label();
-    Row::new(role, role).problem(needs_rotation(model, token))
+    Row::new(role, role).with_problem_flag(needs_rotation(model, token))
 }
 
 fn table(model: &Model) -> Table<'_> {
@@ -87,7 +87,7 @@ fn table(model: &Model) -> Table<'_> {
             let is_counted = Capabilities::of(&model.cluster).tracks_join_tokens;
             plain(if is_counted { format_uses(token) } else { "unknown".to_owned() }).by_number(token.uses)
         })
-        .split();
+        .into_columns_and_cell_builder();
     let tokens = [Role::Worker, Role::Manager].into_iter().filter_map(|role| members::join_token(&model.cluster, role));
     Table::from_objects(columns, tokens.collect(), |token| token_row(model, token), cells)
 }

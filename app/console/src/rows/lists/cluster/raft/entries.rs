@@ -28,8 +28,9 @@ pub static CHANGES: Description = Description {
     ..Description::new(table)
 };
 
-/// Stores the index of the newest change in the new `screen_cache`, so that `set_rows` moves the selection there. It
-/// stores nothing if the user has selected some other entry.
+/// Keeps the selection on the newest change in the Raft log, until the user selects some other entry.
+///
+/// `screen_cache` is being built to replace `model.screen_cache`. `set_rows` selects the entry that is stored in it.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let newest = newest_change(model);
     let previously_followed = model.screen_cache.followed_entry;

@@ -50,9 +50,9 @@ pub struct Logs<'a> {
     pub all: Vec<Log<'a>>,
     /// The leader's latest status report, against which the other logs are compared. While there is no leader, it is
     /// the report of the manager with the most up-to-date log.
-    best_report: Option<&'a ManagerStatus>,
+    reference_report: Option<&'a ManagerStatus>,
     /// The index up to which the leader's log must reach, judging by all reports, or 0 if there is no leader. It
-    /// exceeds the `last_index` in `best_report` if the leader has appended entries since it sent that report.
+    /// exceeds the `last_index` in `reference_report` if the leader has appended entries since it sent that report.
     inferred_last_index: u64,
     /// The highest index that is known to be committed.
     pub committed: u64,
@@ -74,8 +74,8 @@ impl<'a> Logs<'a> {
 
         let Some(leader) = leader else {
             let most_up_to_date =
-                statuses.into_iter().max_by_key(|status| (term_in(status, status.last_index), status.last_index));
-            return Self { all: logs, best_report: most_up_to_date, inferred_last_index: 0, committed, newest };
+                statuses.into_iter().max_by_key(|status| (reported_term(status, status.last_index), status.last_index));
+            return Self { all: logs, reference_report: most_up_to_date, inferred_last_index: 0, committed, newest };
         };
         // The leader's report may be out of date, so work out from all reports how far its log must reach by now.
         let inferred_last_index = infer_last_index(leader, &statuses, committed);
@@ -83,23 +83,23 @@ impl<'a> Logs<'a> {
         for log in logs.iter_mut().filter(|log| log.manager.node.id == leader.node_id) {
             log.matched_index = inferred_last_index;
         }
-        Self { all: logs, best_report: Some(leader), inferred_last_index, committed, newest }
+        Self { all: logs, reference_report: Some(leader), inferred_last_index, committed, newest }
     }
 
     /// Returns the term of an entry in the leader's log, or in the most up-to-date log while there is no leader.
     pub fn term(&self, index: u64) -> Option<u64> {
-        let report = self.best_report?;
+        let report = self.reference_report?;
         let was_appended_after_report = report.last_index < index && index <= self.inferred_last_index;
         if was_appended_after_report {
             // A leader appends entries only in its own term.
             return Some(report.term);
         }
-        term_in(report, index)
+        reported_term(report, index)
     }
 
     /// Returns the term of an entry in one manager's log.
     pub fn term_of(&self, log: &Log<'_>, index: u64) -> Option<u64> {
-        if index <= log.matched_index { self.term(index) } else { term_in(log.manager.status?, index) }
+        if index <= log.matched_index { self.term(index) } else { reported_term(log.manager.status?, index) }
     }
 
     /// Returns what one manager's log has at this index.
@@ -129,7 +129,7 @@ impl<'a> Logs<'a> {
     /// Whether an entry of this term and index can never be committed. That is so if the committed log has an entry of
     /// another term at that index, or has already reached a later term before that index.
     fn is_abandoned(&self, term: u64, index: u64) -> bool {
-        let committed = self.best_report.map(|report| report.committed).unwrap_or_default();
+        let committed = self.reference_report.map(|report| report.committed).unwrap_or_default();
         let Some(committed_term) = self.term(index.min(committed)) else { return false };
         if index <= committed { term != committed_term } else { term < committed_term }
     }
@@ -143,7 +143,7 @@ impl<'a> Logs<'a> {
 
     /// Whether the manager last reported itself as the leader, although an entry of a later term is already committed.
     pub fn is_deposed(&self, log: &Log<'_>) -> bool {
-        let (Some(status), Some(report)) = (log.manager.status, self.best_report) else { return false };
+        let (Some(status), Some(report)) = (log.manager.status, self.reference_report) else { return false };
         status.role == "leader" && self.term(report.committed).is_some_and(|term| status.term < term)
     }
 
@@ -155,7 +155,7 @@ impl<'a> Logs<'a> {
     /// Whether the entry at `index` is the first of its Raft term. The result is false for the oldest entry in the log.
     /// A report always lists that entry as the start of a term, even if a snapshot has replaced the real start.
     pub fn starts_term(&self, index: u64) -> bool {
-        let Some(report) = self.best_report else { return false };
+        let Some(report) = self.reference_report else { return false };
         index > report.first_index && report.terms.iter().any(|start| start.index == index)
     }
 }
@@ -168,14 +168,15 @@ fn infer_last_index(leader: &ManagerStatus, statuses: &[&ManagerStatus], committ
     if statuses.iter().any(|status| status.term > leader.term) {
         return leader.last_index;
     }
-    let in_leaders_term = statuses.iter().filter(|status| term_in(status, status.last_index) == Some(leader.term));
+    let in_leaders_term =
+        statuses.iter().filter(|status| reported_term(status, status.last_index) == Some(leader.term));
     let last_index_in_term = in_leaders_term.map(|status| status.last_index).max().unwrap_or(0);
     leader.last_index.max(committed).max(last_index_in_term)
 }
 
 /// Returns the term of an entry according to one manager's status. Returns `None` if the manager does not have the
 /// entry, or does not report its term.
-fn term_in(status: &ManagerStatus, index: u64) -> Option<u64> {
+fn reported_term(status: &ManagerStatus, index: u64) -> Option<u64> {
     if index > status.last_index {
         return None;
     }

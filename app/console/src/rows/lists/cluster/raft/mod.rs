@@ -169,7 +169,7 @@ fn stored_cell(model: &Model, manager: &Manager<'_>) -> Cell {
 
 fn manager_row<'a>(manager: &Manager<'a>) -> Row<'a> {
     Row::new(&manager.node.id, &manager.node.hostname)
-        .problem(!manager.is_reachable() || manager.lag >= LAG_WARNING_ENTRIES)
+        .with_problem_flag(!manager.is_reachable() || manager.lag >= LAG_WARNING_ENTRIES)
 }
 
 pub fn managers_table(model: &Model) -> Table<'_> {
@@ -180,7 +180,7 @@ pub fn managers_table(model: &Model) -> Table<'_> {
             stored_cell(model, manager)
         })
         .with(Column::new("DISK").optional(2).requires(|cluster| cluster.reports_raft_log), disk_cell)
-        .split();
+        .into_columns_and_cell_builder();
     Table::from_objects(columns, managers(&model.cluster), manager_row, cells)
 }
 

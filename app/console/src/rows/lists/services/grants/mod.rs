@@ -28,7 +28,7 @@ use crate::widgets::{Column, Text, dim, plain};
 /// filter.
 const UNGRANTED_MAX: usize = 200;
 /// If at least this many secrets are granted, secrets with the same prefix are folded into groups.
-const FOLDED_FROM: usize = 20;
+const SECRETS_TO_GROUP_MIN: usize = 20;
 /// The minimum number of granted secrets that must share a name prefix to be folded into a group.
 const GROUP_MIN: usize = 3;
 
@@ -144,7 +144,7 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
         }
     }
     let granted_secret_count = index.services.len();
-    if granted_secret_count >= FOLDED_FROM {
+    if granted_secret_count >= SECRETS_TO_GROUP_MIN {
         group_by_prefix(model, index);
     }
 }
@@ -278,6 +278,7 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
         if list.open_folds.contains(&key) {
             keys.extend_from_slice(ids);
         }
+        // The key makes the row collapsible. Only the audit log uses the values in `folds`.
         list.folds.insert(key, Vec::new());
     }
     keys
@@ -286,7 +287,8 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
 /// Returns the row keys of the secrets that no service may read, up to `UNGRANTED_MAX` of them.
 ///
 /// If the granted secrets are shown in groups, the ungranted ones are collapsed behind one summary row, whose content
-/// is stored in `list.older_rows`. The selected secret is always listed, and so is any secret with a marked grant.
+/// is stored in `list.older_rows`. The selected secret is always listed, and so is any secret whose grant the user
+/// has toggled but not applied yet (`model.staged`).
 fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
     // `index.services` has one entry for each granted secret, under the secret's id.
@@ -313,7 +315,7 @@ pub fn secrets_table(model: &Model) -> Table<'_> {
     let (columns, cells) = Columns::<Secret>::new()
         .with(Column::new("SECRET"), |secret| plain(&secret.name))
         .with(Column::new("SERVICE"), |secret| plain(model.states.granted_service_names(&secret.id)))
-        .split();
+        .into_columns_and_cell_builder();
     Table::new(columns, || secret_rows(model), move |id| model.cluster.secrets.get(id).map(&cells)).sorted_by_name()
 }
 
@@ -339,8 +341,8 @@ fn secret_rows(model: &Model) -> Vec<Row<'_>> {
 
 fn secret_row<'a>(model: &Model, secret: &'a Secret) -> Row<'a> {
     Row::new(&secret.id, &secret.name)
-        .at(secrets::value_created_at_ms(secret))
-        .problem(model.states.state(secret, model.now_ms).is_problem())
+        .with_sort_time(secrets::value_created_at_ms(secret))
+        .with_problem_flag(model.states.state(secret, model.now_ms).is_problem())
         .labels(Some(&secret.labels))
 }
 
