@@ -90,7 +90,7 @@ pub fn run(client: Client, options: TuiOptions) -> LocalBoxFuture<'static, Resul
         // Listen for signals before the terminal's size is read, so that no later resize is missed.
         let signals = Signals::listen().map_err(TuiError::Terminal)?;
         let mut early_input = EarlyInput::default();
-        let mut screen = TerminalScreen::take(
+        let mut screen = TerminalScreen::enter(
             || choose_theme(options.background, &mut early_input).in_ascii(is_ascii),
             options.mouse,
         )
@@ -124,6 +124,7 @@ fn input_stream(early_input: EarlyInput) -> impl Stream<Item = Option<Msg>> {
     let later_messages = terminal_events.map(move |event| {
         // Ignore single read errors. If the terminal is gone, the stream ends.
         let event = event.ok()?;
+        // The terminal's reply to our query for its background color looks like key presses if it arrives late.
         let is_part_of_reply = late_reply.consume(&event);
         if is_part_of_reply { None } else { events::to_message(event) }
     });

@@ -9,10 +9,10 @@ use super::Key;
 
 /// Keys that arrive less than this far apart form one group, which may be pasted text. Even fast typists need twice as
 /// long between two keys.
-const GAP: Duration = Duration::from_millis(12);
+const TYPED_GAP_MIN: Duration = Duration::from_millis(12);
 /// The longer gap that is allowed between keys once so many have arrived that they must be a paste. A slow connection
 /// delivers a paste in chunks, which should still count as one paste.
-const PASTE_GAP: Duration = Duration::from_millis(150);
+const PASTE_GAP_MAX: Duration = Duration::from_millis(150);
 /// The most keys that may arrive at once and still count as typed. A few typed keys can pile up while the connection
 /// stalls, but more than this many are treated as a paste.
 const TYPED_AHEAD_MAX: usize = 5;
@@ -40,7 +40,7 @@ pub enum Keys {
 pub struct KeyGrouper {
     keys: Vec<Key>,
     /// How many of the collected keys differ from the key before them. Holding a key down does not raise this count.
-    key_changes: usize,
+    different_key_count: usize,
     /// Whether the first key arrived right after the previous group was taken, and so may belong to the same paste.
     is_continuation: bool,
     last_key: Option<(Instant, Key)>,
@@ -55,7 +55,9 @@ impl KeyGrouper {
     pub fn push(&mut self, key: Key, now: Instant, may_confirm: bool) {
         // The previous key counts only if it is still collected here, or if this key follows it too fast to be typed.
         let previous_key = match self.last_key {
-            Some((time, previous)) if !self.keys.is_empty() || now.duration_since(time) < GAP => Some(previous),
+            Some((time, previous)) if !self.keys.is_empty() || now.duration_since(time) < TYPED_GAP_MIN => {
+                Some(previous)
+            }
             _ => None,
         };
         self.last_key = Some((now, key));
@@ -64,7 +66,7 @@ impl KeyGrouper {
             self.is_continuation = previous_key.is_some();
         }
         if previous_key.is_some_and(|previous| previous != key) {
-            self.key_changes += 1;
+            self.different_key_count += 1;
         }
         if self.keys.len() < KEYS_MAX {
             self.keys.push(key);
@@ -72,19 +74,19 @@ impl KeyGrouper {
 
         // The more different keys have arrived, the longer we wait for the rest. If only one key is repeating, the
         // deadline stays where it is, so holding down an arrow key still scrolls.
-        if self.key_changes >= TYPED_AHEAD_MAX {
-            self.deadline = Some(now + PASTE_GAP);
-        } else if self.key_changes > 0 {
-            self.deadline = Some(now + GAP);
+        if self.different_key_count >= TYPED_AHEAD_MAX {
+            self.deadline = Some(now + PASTE_GAP_MAX);
+        } else if self.different_key_count > 0 {
+            self.deadline = Some(now + TYPED_GAP_MIN);
         } else if self.deadline.is_none() {
             let must_wait = may_confirm && key.pasted_char().is_some();
-            self.deadline = Some(if must_wait { now + GAP } else { now });
+            self.deadline = Some(if must_wait { now + TYPED_GAP_MIN } else { now });
         }
     }
 
     /// Postpones the deadline, because more input is about to be read.
     pub fn postpone_deadline(&mut self, now: Instant) {
-        self.deadline = self.deadline.map(|deadline| deadline.max(now + GAP));
+        self.deadline = self.deadline.map(|deadline| deadline.max(now + TYPED_GAP_MIN));
     }
 
     /// Returns the time at which the collected keys are complete, unless another one arrives first.
@@ -96,7 +98,7 @@ impl KeyGrouper {
     /// rapid, because it may be the end of the same paste.
     pub fn take(&mut self) -> Option<Keys> {
         let keys = std::mem::take(&mut self.keys);
-        self.key_changes = 0;
+        self.different_key_count = 0;
         self.deadline = None;
         match keys.as_slice() {
             [] => None,

@@ -95,12 +95,12 @@ pub fn find_binding(overrides: &KeyOverrides, context: Context, key: Key) -> Opt
     }
     let candidates = table::for_context(context).filter(|binding| effective_keys(overrides, binding).contains(&key));
     // If several bindings have this key, prefer the one from the user's settings. Otherwise a default that a later
-    // release adds could take over the user's key.
+    // release adds could take over the user's key. (`false` sorts before `true`.)
     candidates.min_by_key(|binding| !overrides.contains_key(binding.name))
 }
 
 /// Whether the key is bound to an action that changes the cluster, in any list or page.
-pub fn changes_somewhere(overrides: &KeyOverrides, key: Key) -> bool {
+pub fn is_bound_to_change_anywhere(overrides: &KeyOverrides, key: Key) -> bool {
     table::all().any(|binding| binding.writes && effective_keys(overrides, binding).contains(&key))
 }
 
@@ -119,11 +119,11 @@ pub fn bindings(overrides: &KeyOverrides, context: Context, read_only: bool) -> 
             continue;
         }
         let keys = triggering_keys(overrides, context, binding);
-        // A list can define its own binding with the name of one that all lists share. Its own comes first in this
-        // loop. The shared one is then dropped, unless it has a different action and still has a key that triggers it.
-        let is_replaced = result
-            .iter()
-            .any(|(_, earlier)| earlier.name == binding.name && (keys.is_empty() || earlier.action == binding.action));
+        // Two bindings can have the same name: a specific one, as for the list of secrets, and then a general one for
+        // all lists. The general one is replaced if both have the same action, or if no key is left to trigger it.
+        let mut earlier_with_same_name = result.iter().filter(|(_, earlier)| earlier.name == binding.name);
+        let is_replaced =
+            earlier_with_same_name.any(|(_, earlier)| earlier.action == binding.action || keys.is_empty());
         let has_key_or_label = !keys.is_empty() || !binding.label.is_empty();
         if !is_replaced && has_key_or_label {
             result.push((keys, binding));

@@ -84,8 +84,8 @@ impl Check {
 }
 
 impl Condition {
-    /// Records the values that the facts have when the lesson begins.
-    pub fn begin(&mut self, source: &FactSource<'_>) {
+    /// Records the values that the facts have when the lesson begins, for comparisons with the keyword `start`.
+    pub fn record_start_values(&mut self, source: &FactSource<'_>) {
         for check in &mut self.0 {
             check.value_at_start = Some(check.fact.value(source));
         }
@@ -129,18 +129,18 @@ impl<'a> Words<'a> {
 
 /// How strictly the parser checks the text value in a condition, such as `ready` in `node w1 state = ready`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Values {
-    Any,
+pub enum AcceptedValues {
+    AnyText,
     /// Only the values that the fact can actually have.
-    Possible,
+    OnlyPossible,
 }
 
 /// Parses a condition of the form `FACT OPERATOR VALUE`, or several of them joined by `and`.
-pub fn parse(text: &str, values: Values) -> Result<Condition, ConditionError> {
+pub fn parse(text: &str, accepted_values: AcceptedValues) -> Result<Condition, ConditionError> {
     let mut words = Words { text, offset: 0 };
     let mut checks = Vec::new();
     loop {
-        let (check, is_last) = read_check(&mut words, values)?;
+        let (check, is_last) = read_check(&mut words, accepted_values)?;
         checks.push(check);
         if is_last {
             return Ok(Condition(checks));
@@ -149,7 +149,7 @@ pub fn parse(text: &str, values: Values) -> Result<Condition, ConditionError> {
 }
 
 /// Reads one check, including the `and` after it. Also returns whether the text ends after this check.
-fn read_check(words: &mut Words<'_>, values: Values) -> Result<(Check, bool), ConditionError> {
+fn read_check(words: &mut Words<'_>, accepted_values: AcceptedValues) -> Result<(Check, bool), ConditionError> {
     let fact = read_fact(words)?;
 
     let (operator_offset, operator) = words.next();
@@ -175,13 +175,14 @@ fn read_check(words: &mut Words<'_>, values: Values) -> Result<(Check, bool), Co
         return Err(ConditionError::new(operator_offset, Cause::OrderedText { operator: operator.to_owned() }));
     }
 
-    let parsed_value = parse_value(&fact, &value, values).map_err(|cause| ConditionError::new(value_offset, cause))?;
+    let parsed_value =
+        parse_value(&fact, &value, accepted_values).map_err(|cause| ConditionError::new(value_offset, cause))?;
     Ok((Check { fact, compare, expected: parsed_value, value_at_start: None }, is_last))
 }
 
 /// Parses the value that a fact is compared with. Returns `None` for the keyword `start`, which stands for the fact's
-/// value at the start of the lesson. `values` says whether to accept a text that the fact can never have.
-fn parse_value(fact: &Fact, text: &str, values: Values) -> Result<Option<Value>, Cause> {
+/// value at the start of the lesson. `accepted_values` says whether to accept a text that the fact can never have.
+fn parse_value(fact: &Fact, text: &str, accepted_values: AcceptedValues) -> Result<Option<Value>, Cause> {
     if text == START {
         return Ok(None);
     }
@@ -189,7 +190,7 @@ fn parse_value(fact: &Fact, text: &str, values: Values) -> Result<Option<Value>,
         let number = text.parse().map_err(|_| expected("a number, or the word start", text, []))?;
         return Ok(Some(Value::Number(number)));
     }
-    if values == Values::Possible && !fact.can_be(text) {
+    if accepted_values == AcceptedValues::OnlyPossible && !fact.can_be(text) {
         return Err(expected_one_of(fact.possible_values, text));
     }
     Ok(Some(fact.resolve_alias(text)))

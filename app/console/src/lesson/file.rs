@@ -6,7 +6,7 @@ use std::ops::Range;
 use toml_edit::{Document, Item, TableLike};
 use wardroom_commands::nouns::grammar;
 
-use super::condition::Values;
+use super::condition::AcceptedValues;
 use super::condition::{self, Condition, Fact};
 use super::facts::FactSource;
 use super::mistake::{Cause, Mistake};
@@ -58,9 +58,9 @@ pub struct Goal {
 
 impl Goal {
     /// Records the values that the facts in the goal's conditions have when the lesson begins.
-    pub(crate) fn begin(&mut self, source: &FactSource<'_>) {
-        self.until.begin(source);
-        self.slips.iter_mut().for_each(|slip| slip.when.begin(source));
+    pub(crate) fn record_start_values(&mut self, source: &FactSource<'_>) {
+        self.until.record_start_values(source);
+        self.slips.iter_mut().for_each(|slip| slip.when.record_start_values(source));
     }
 }
 
@@ -113,17 +113,17 @@ const SLIP_KEYS: [&str; 2] = ["when", "say"];
 
 /// Reads a lesson, or returns every mistake in it.
 pub fn read(text: &str) -> Result<Lesson, Vec<Mistake>> {
-    read_with(text, Values::Any)
+    read_with(text, AcceptedValues::AnyText)
 }
 
 /// Like [`read`], but stricter: comparing a fact with a value that it can never have is also a mistake.
 pub fn check(text: &str) -> Result<Lesson, Vec<Mistake>> {
-    read_with(text, Values::Possible)
+    read_with(text, AcceptedValues::OnlyPossible)
 }
 
-fn read_with(text: &str, values: Values) -> Result<Lesson, Vec<Mistake>> {
+fn read_with(text: &str, accepted_values: AcceptedValues) -> Result<Lesson, Vec<Mistake>> {
     let line_ends = text.match_indices('\n').map(|(offset, _)| offset).collect();
-    let mut reader = Reader { text, line_ends, values, mistakes: Vec::new() };
+    let mut reader = Reader { text, line_ends, accepted_values, mistakes: Vec::new() };
     let document = match Document::parse(text) {
         Ok(document) => document,
         Err(error) => {
@@ -145,7 +145,7 @@ struct Reader<'a> {
     text: &'a str,
     /// The byte offset of each line feed in `text`.
     line_ends: Vec<usize>,
-    values: Values,
+    accepted_values: AcceptedValues,
     mistakes: Vec<Mistake>,
 }
 
@@ -214,6 +214,7 @@ impl Reader<'_> {
         }
     }
 
+    /// Reads the version number of the lesson file's format.
     fn format(&mut self, table: &dyn TableLike) -> Format {
         let Some(item) = table.get("format") else { return Format::First };
         match item.as_integer() {
@@ -235,12 +236,13 @@ impl Reader<'_> {
         minutes
     }
 
-    /// Reads one `[[goal]]` table. Returns `None`, after recording the mistake, if its `until` is missing or invalid.
+    /// Reads one `[[goal]]` table, which is one task of a lesson. Returns `None`, after recording the mistake, if the
+    /// condition for having reached the goal (`until`) is missing or invalid.
     fn goal(&mut self, table: &dyn TableLike, table_span: Span) -> Option<Goal> {
         self.report_unknown_keys(table, &GOAL_KEYS);
         let task = self.required_string(table, "task", table_span.clone());
         let until = self.condition(table, "until", table_span);
-        let slips = self.slips(table);
+        let learner_mistakes = self.slips(table);
         let goal = Goal {
             task,
             keys: self.optional_string(table, "keys"),
@@ -249,7 +251,7 @@ impl Reader<'_> {
             hint: self.prose(table, "hint"),
             look: self.prose(table, "look"),
             notice: self.prose(table, "notice"),
-            slips,
+            slips: learner_mistakes,
         };
         Some(goal)
     }
@@ -258,7 +260,7 @@ impl Reader<'_> {
     /// missing or invalid.
     fn condition(&mut self, table: &dyn TableLike, name: &'static str, table_span: Span) -> Option<Condition> {
         let text = self.required_string(table, name, table_span);
-        match condition::parse(&text, self.values) {
+        match condition::parse(&text, self.accepted_values) {
             Ok(condition) => Some(condition),
             // `required_string` has already reported that the condition is missing.
             Err(_) if text.is_empty() => None,

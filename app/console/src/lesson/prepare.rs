@@ -37,8 +37,8 @@ const LESSON_DIR_NAME: &str = "wardroom-lesson-files";
 pub enum Request {
     /// Writes a lesson's files, and runs the commands that create its starting state.
     Prepare { files: Vec<(String, String)>, lines: Vec<CommandLine> },
-    /// Runs the commands in `before`, and then fills the demo with its sample secrets and services.
-    Samples { before: Vec<CommandLine> },
+    /// Runs the commands that empty the demo, and then fills it with its sample secrets and services.
+    RestoreSamples { reset_commands: Vec<CommandLine> },
     /// Remembers that the lesson with this name is finished.
     Finish(String),
 }
@@ -91,7 +91,7 @@ pub async fn execute(client: &Client, request: Request) -> Result<u64, RequestEr
             Ok(0)
         }
         Request::Prepare { files, lines } => prepare(client, &files, &lines).await,
-        Request::Samples { before: mut lines } => {
+        Request::RestoreSamples { reset_commands: mut lines } => {
             lines.extend(samples::lines().into_iter().map(|sample| sample.line));
             // The files are removed even if a command has failed.
             let prepare_result = prepare(client, &samples::files(), &lines).await;

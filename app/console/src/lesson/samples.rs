@@ -123,11 +123,11 @@ pub fn files() -> Vec<(String, String)> {
 
 /// Returns the commands that create the samples, oldest first.
 pub fn lines() -> Vec<DatedLine> {
-    let mut lines: Vec<DatedLine> = HISTORY.iter().map(|(ago, text)| dated(*ago, text)).collect();
-    lines.extend(SERVICES.iter().map(|service| dated(NOW, &service.command())));
-    lines.push(dated(NOW, "--context ada stack deploy -c shop.yml shop"));
+    let mut lines: Vec<DatedLine> = HISTORY.iter().map(|(ago, text)| dated_line(*ago, text)).collect();
+    lines.extend(SERVICES.iter().map(|service| dated_line(NOW, &service.command())));
+    lines.push(dated_line(NOW, "--context ada stack deploy -c shop.yml shop"));
     // This rotation comes last, so that a new user sees it being delivered to running tasks on the map.
-    lines.push(dated(NOW, "secret rotate -y jwt_key --generate 24"));
+    lines.push(dated_line(NOW, "secret rotate -y jwt_key --generate 24"));
     lines
 }
 
@@ -159,8 +159,9 @@ pub struct DemoFiles {
     pub backups: PathBuf,
 }
 
-/// Parses a sample command. A leading `! ` means that the cluster must refuse it.
-fn dated(ago: Duration, text: &str) -> DatedLine {
+/// Parses a sample command, which should appear to have run `ago` before now. A leading `! ` means that the cluster
+/// must refuse it.
+fn dated_line(ago: Duration, text: &str) -> DatedLine {
     match text.strip_prefix("! ") {
         Some(refused) => DatedLine { ago, line: line(Outcome::Refusal, refused) },
         None => DatedLine { ago, line: line(Outcome::Success, text) },

@@ -87,9 +87,11 @@ impl Operation {
     /// Whether the command can do a dry run that only computes its plan. If it cannot, running it for a plan would
     /// actually execute it.
     pub fn has_plan(&self) -> bool {
+        let supports_dry_run = self.command.review != Review::None;
         // Some commands change the cluster only with an option, such as `--rotate`. Without it, they make no plan.
-        let lacks_changing_option = !self.changes && self.command.changes != Changes::Never;
-        self.command.review != Review::None && !lacks_changing_option
+        let can_command_change = self.command.changes != Changes::Never;
+        let lacks_changing_option = can_command_change && !self.changes;
+        supports_dry_run && !lacks_changing_option
     }
 
     /// Whether the command only prints information, so that it can run without a page.

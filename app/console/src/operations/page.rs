@@ -20,7 +20,7 @@ use crate::input::SecretInput;
 #[derive(Debug, PartialEq, Eq)]
 pub enum ConsoleChange {
     /// Applies the edits that the user has collected in the grant matrix.
-    Staged,
+    GrantEdits,
     /// Updates a service with the text from the editor.
     Edited(EditedService),
     /// Stores the text from the editor as the next version of a config.
@@ -30,7 +30,8 @@ pub enum ConsoleChange {
 /// How a page was opened, so that it can be built again with current data.
 #[derive(Clone, Debug)]
 pub enum Origin {
-    Key(OperationId),
+    /// By a key or a menu entry.
+    Action(OperationId),
     Typed(Vec<String>),
 }
 
@@ -55,13 +56,13 @@ pub struct Page {
     /// If `None`, the help text of the command is the title.
     title: Option<String>,
     /// The hidden field whose content the command reads as its input.
-    value: Option<FieldRef<Hidden>>,
+    secret_field: Option<FieldRef<Hidden>>,
     /// Whether a failure of the command probably means that the hidden input is wrong and must be typed again.
     pub retype_value_on_failure: bool,
     passphrase: Option<PassphraseFields>,
     /// For a page that edits an object: the command lines before the user changed anything. While the form still
     /// produces these, there is nothing to run.
-    initial_lines: Option<Vec<Vec<String>>>,
+    unedited_command_lines: Option<Vec<Vec<String>>>,
     pub origin: Option<Origin>,
     pub subjects: Vec<Subject>,
     /// Whether planning reads files or queries other systems. Such a plan is not requested while the user is typing.
@@ -69,7 +70,7 @@ pub struct Page {
     /// The label of the key that confirms the change, such as `search`. A plan's own verb takes precedence.
     pub verb: &'static str,
     object_count: usize,
-    compose: Compose,
+    build_command_line: Compose,
 }
 
 impl Page {
@@ -88,16 +89,16 @@ impl Page {
             form,
             console_change: None,
             title: None,
-            value: None,
+            secret_field: None,
             retype_value_on_failure: false,
             passphrase: None,
-            initial_lines: None,
+            unedited_command_lines: None,
             origin: None,
             subjects: Vec::new(),
             has_slow_plan: false,
             verb: "run it",
             object_count: objects.len(),
-            compose: Box::new(move |form, index| compose(form, &objects[index])),
+            build_command_line: Box::new(move |form, index| compose(form, &objects[index])),
         }
     }
 
@@ -121,7 +122,7 @@ impl Page {
         // The focus starts after the command, so that `y` confirms the command instead of being typed into it.
         form.focus = 1;
         Self::new(form, move |form| shlex::split(command.text(form)).unwrap_or_default())
-            .with_value(input)
+            .with_secret_field(input)
             .with_slow_plan()
     }
 
@@ -136,14 +137,14 @@ impl Page {
     }
 
     /// Sets the hidden field whose content the command reads as its input.
-    pub fn with_value(self, value: Option<FieldRef<Hidden>>) -> Self {
-        Self { value, ..self }
+    pub fn with_secret_field(self, secret_field: Option<FieldRef<Hidden>>) -> Self {
+        Self { secret_field, ..self }
     }
 
-    /// Like [`Self::with_value`], but for a passphrase that we cannot check in advance, such as that of a backup. If
-    /// the command fails, the user is asked to type it again.
-    pub fn with_existing_passphrase(self, value: FieldRef<Hidden>) -> Self {
-        Self { value: Some(value), retype_value_on_failure: true, ..self }
+    /// Like [`Self::with_secret_field`], but for a passphrase that we cannot check in advance, such as that of a
+    /// backup. If the command fails, the user is asked to type it again.
+    pub fn with_existing_passphrase(self, field: FieldRef<Hidden>) -> Self {
+        Self { secret_field: Some(field), retype_value_on_failure: true, ..self }
     }
 
     pub fn with_passphrase(self, fields: PassphraseFields) -> Self {
@@ -152,7 +153,7 @@ impl Page {
 
     /// Marks the page as editing an existing object, so that it cannot be run until the user has changed a field.
     pub fn requiring_change(self) -> Self {
-        Self { initial_lines: Some(self.command_lines()), ..self }
+        Self { unedited_command_lines: Some(self.command_lines()), ..self }
     }
 
     /// See [`Self::has_slow_plan`].
@@ -173,7 +174,7 @@ impl Page {
     pub fn hidden_input(&self) -> Option<Confidential> {
         let field = match self.passphrase() {
             Some(passphrase) => passphrase.first,
-            None => self.value?,
+            None => self.secret_field?,
         };
         let secret = field.secret(&self.form);
         if secret.is_empty() { None } else { Some(Confidential::new(secret.copy())) }
@@ -195,8 +196,8 @@ impl Page {
         );
         if is_wrong_field
             && may_be_value
-            && let Some(value_field) = self.value
-            && self.form.focus_hidden(value_field)
+            && let Some(value_field) = self.secret_field
+            && self.form.focus_secret_field(value_field)
         {
             return self.form.paste(text);
         }
@@ -206,7 +207,7 @@ impl Page {
     /// Returns an error if the form is incomplete or invalid, or if it edits an object without changing anything.
     pub fn check(&self) -> Result<(), FormError> {
         self.form.check()?;
-        if self.initial_lines.as_ref().is_some_and(|initial_lines| *initial_lines == self.command_lines()) {
+        if self.unedited_command_lines.as_ref().is_some_and(|lines| *lines == self.command_lines()) {
             return Err(FormError::Unchanged);
         }
         Ok(())
@@ -241,7 +242,7 @@ impl Page {
 
     /// The field for the value of a secret, if it is visible.
     pub fn value_field(&self) -> Option<FieldRef<Hidden>> {
-        let field = self.value?;
+        let field = self.secret_field?;
         if field.is_visible(&self.form) { Some(field) } else { None }
     }
 
@@ -251,7 +252,7 @@ impl Page {
         let title = match &self.title {
             Some(title) => title.as_str(),
             // The default is the help text of the command for the page's first object.
-            None => command_title(&(self.compose)(&self.form, 0)),
+            None => command_title(&(self.build_command_line)(&self.form, 0)),
         };
         match self.subjects.as_slice() {
             [subject] if !title.contains(subject.name()) => format!("{title}: {}", subject.name()),
@@ -261,7 +262,7 @@ impl Page {
 
     /// Returns the content of the field for a secret's value, if the form has such a field.
     pub fn typed_value(&self) -> Option<&SecretInput> {
-        self.value.map(|field| field.secret(&self.form))
+        self.secret_field.map(|field| field.secret(&self.form))
     }
 
     /// Returns the fields for a new passphrase, if the form has them and they are visible.
@@ -272,7 +273,7 @@ impl Page {
 
     /// Returns the commands that the form currently describes, one per object, as arguments without the program's name.
     pub fn command_lines(&self) -> Vec<Vec<String>> {
-        (0..self.object_count).map(|index| (self.compose)(&self.form, index)).collect()
+        (0..self.object_count).map(|index| (self.build_command_line)(&self.form, index)).collect()
     }
 
     /// The command lines for a shell, without the options that select the cluster.
@@ -282,7 +283,7 @@ impl Page {
 
     /// Like [`Self::shell_commands`], but lazy, because the screen needs only the first line and the number of lines.
     pub fn shell_lines(&self) -> impl ExactSizeIterator<Item = String> {
-        (0..self.object_count).map(move |index| shell_command(&(self.compose)(&self.form, index)))
+        (0..self.object_count).map(move |index| shell_command(&(self.build_command_line)(&self.form, index)))
     }
 }
 

@@ -40,8 +40,9 @@ impl CombinedPlan {
             plans.extend(transcript.plans);
         }
 
-        // A plan's basis lets the confirmed run check that the plan still holds. With several plans, that check
-        // ignores the leader's digest, which changes whenever a task of any of the objects is replaced.
+        // A basis is a fingerprint of the state that a plan was computed from. The confirmed run stops if it differs.
+        // With several plans, we leave out the leader's part of it, which changes whenever a task of any of the objects
+        // is replaced.
         let stage_after_confirmation = match plans.as_slice() {
             [plan] => Stage::Run(Some(plan.basis())),
             _ => Stage::RunAll(plans.iter().map(Plan::basis).map(Basis::without_leader).collect()),
@@ -84,7 +85,13 @@ impl CombinedPlan {
         let mut plan = Plan::new(title, verb, "");
         plan.step(PlanAction::Unspecified, operation.command.path(), operation.command.help);
         plan.lacks_value = operation.reads_input;
-        Self { plan, stage_after_confirmation: Stage::Run(None), skipped_requests: BTreeSet::new(), versions: None }
+        let no_plan_to_compare = None;
+        Self {
+            plan,
+            stage_after_confirmation: Stage::Run(no_plan_to_compare),
+            skipped_requests: BTreeSet::new(),
+            versions: None,
+        }
     }
 
     /// The name that the user types to confirm the change. For a version of a secret, such as `db@2`, that is the

@@ -95,7 +95,7 @@ impl<'a> Selected<'a> {
     }
 
     /// Returns an error if any row is marked. Operations that work on only one object call this.
-    pub fn without_marks(&self) -> Result<&Self, PageError> {
+    pub fn require_no_marked_rows(&self) -> Result<&Self, PageError> {
         if self.marked.is_some() { Err(PageError::RowsAreMarked) } else { Ok(self) }
     }
 

@@ -116,7 +116,9 @@ async fn run_all(
 async fn run_one(request: Request, parser: &mut clap::Command, session: &mut Session) -> Result<(), Report> {
     match request {
         Request::Grants(changes) => service::edit::update_grants(changes, session).await,
-        Request::Spec { id, spec, expected } => service::edit::replace_spec(id, *spec, expected, session).await,
+        Request::Spec { id, spec, expected: expected_version } => {
+            service::edit::replace_spec(id, *spec, expected_version, session).await
+        }
         Request::Line(args) => {
             let parsed = operations::parse_command_line(parser, args.iter().map(|arg| expand_home(arg).into()))
                 .map_err(|error| Report::usage(error.to_string()))?;

@@ -91,7 +91,7 @@ impl EffectExecutor {
     pub fn run_lesson_request(&mut self, request_id: RequestId, request: lesson::Request) {
         let lesson_directory = match request {
             lesson::Request::Prepare { .. } => lesson::files_dir(self.client.address()),
-            lesson::Request::Samples { .. } => {
+            lesson::Request::RestoreSamples { .. } => {
                 self.restore_working_directory();
                 None
             }

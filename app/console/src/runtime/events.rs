@@ -49,7 +49,8 @@ pub enum LateReply {
 }
 
 impl LateReply {
-    /// Returns the initial state, given the input that had arrived when the console stopped waiting.
+    /// Returns how much of the terminal's reply about its background color is in `input`, which had arrived when the
+    /// console stopped waiting for that reply.
     pub fn from_early_input(input: &str) -> Self {
         // The reply starts with ESC `]`, and ends with BEL or with ESC `\`.
         match input.split_once("\x1b]") {
@@ -60,7 +61,8 @@ impl LateReply {
         }
     }
 
-    /// Advances the state, and returns whether the event is part of the reply and must be dropped.
+    /// Advances the state, and returns whether the event must be dropped because it is part of the terminal's late
+    /// reply to our query for its background color.
     pub fn consume(&mut self, event: &Event) -> bool {
         let Event::Key(KeyEvent { code, modifiers, .. }) = *event else { return false };
         let (next_state, is_part_of_reply) = match (*self, code) {

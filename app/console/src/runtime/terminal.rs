@@ -78,7 +78,7 @@ pub fn is_usable() -> bool {
 impl TerminalScreen {
     /// Switches the terminal to full-screen mode, and installs a panic hook that restores it. `choose_theme` is called
     /// after the switch, so that it can query the background color.
-    pub fn take(choose_theme: impl FnOnce() -> Theme, wants_mouse: bool) -> io::Result<Self> {
+    pub fn enter(choose_theme: impl FnOnce() -> Theme, wants_mouse: bool) -> io::Result<Self> {
         restore_on_panic();
         WANTS_MOUSE.store(wants_mouse, Ordering::SeqCst);
         enter_full_screen()?;

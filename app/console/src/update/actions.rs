@@ -87,6 +87,7 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Test => test_source_or_receiver(model),
         Action::WhoCanRead => show_secret_in_matrix(model),
         Action::Checks => navigation::show(model, ScreenId::Checks),
+        // The console exits and starts a demo or a lesson, but only while the user's own cluster is still empty.
         Action::Start(command) if model.is_first_visit() => model.effects.push(Effect::Start(command)),
         Action::Start(command) => {
             model.show_message(Level::Info, format!("run `wardroom {command}` in a shell to start it"));
@@ -149,7 +150,7 @@ pub fn handle_unbound_key(model: &mut Model, key: Key) {
 /// starts with it. The first column is excluded, and so is a letter that changes the cluster in some other list.
 fn column_to_sort_by(model: &Model, list: ListId, key: Key) -> Option<usize> {
     let letter = key.typed_char()?;
-    if !letter.is_uppercase() || keymap::changes_somewhere(&model.options.keys, key) {
+    if !letter.is_uppercase() || keymap::is_bound_to_change_anywhere(&model.options.keys, key) {
         return None;
     }
     let titles = lists::titles(model, list);
@@ -363,6 +364,7 @@ fn day_of_row(model: &Model, key: &str) -> i64 {
 fn move_sideways(model: &mut Model, list: ListId, action: Action) {
     let to_right = action == Action::Right;
     let step = if to_right { 1 } else { -1 };
+    // Some screens, such as the grant matrix, lay out the items of a second list from left to right.
     if let Some(horizontal_axis) = lists::description(list).horizontal_list {
         return model.list_mut(horizontal_axis).step(step);
     }
@@ -468,7 +470,8 @@ fn select_next_refused_call(model: &mut Model) {
     }
 }
 
-/// Turns read-only mode on or off. A viewer, or a session started with `--read-only`, cannot turn it off.
+/// Turns read-only mode on or off. A viewer cannot turn it off, and nor can a session that was started with
+/// `--read-only` (`Access::Locked`).
 pub fn set_read_only(model: &mut Model, is_read_only: bool) {
     match model.access {
         Access::ReadWrite if is_read_only => model.access = Access::ReadOnly,

@@ -145,7 +145,7 @@ fn handle_demo_reset_key(model: &mut Model, key: Key) -> bool {
         }
         DemoReset::AwaitingConfirmation if is_reset_key => {
             let request_id = model.new_request_id();
-            let request = Request::Samples { before: reset_commands(&model.cluster) };
+            let request = Request::RestoreSamples { reset_commands: reset_commands(&model.cluster) };
             model.effects.push(Effect::Lesson(request_id, request));
             model.show_message(Level::Info, "the samples are being created");
             model.demo_reset = DemoReset::Running(request_id);
@@ -160,14 +160,14 @@ fn handle_demo_reset_key(model: &mut Model, key: Key) -> bool {
 fn demonstrate_goal(model: &mut Model) {
     let esc_count = esc_presses_to_close_pages(model);
     let Some(lesson_state) = &mut model.lesson_state else { return };
-    let Some(steps) = lesson_state.goal().map(|goal| goal.show.clone()) else { return };
-    if steps.is_empty() {
+    let Some(solution_steps) = lesson_state.goal().map(|goal| goal.show.clone()) else { return };
+    if solution_steps.is_empty() {
         return model.show_message(Level::Info, "this goal has no keys to demonstrate; its hint says what to do");
     }
 
     // Close the open pages first, because they would receive the keys.
     lesson_state.pending_keys = std::iter::repeat_n((key(Code::Esc), STEP_PAUSE_MS), esc_count).collect();
-    for step in &steps {
+    for step in &solution_steps {
         let keys = file::step_to_keys(step);
         let last_index = keys.len() - 1;
         for (index, key) in keys.into_iter().enumerate() {
@@ -239,8 +239,8 @@ fn prepare_lesson(model: &mut Model) {
     let Some(lesson_state) = &mut model.lesson_state else { return };
     let is_new_cluster = lesson_state.stage == LessonStage::Starting;
     lesson_state.stage = LessonStage::Preparing(request_id);
-    // We learn the lesson's starting index only when the setup has finished. Until then, the maximum makes every change
-    // count as earlier than the lesson.
+    // Changes up to this Raft index are attributed to the setup, and not to the learner. Until the setup has finished,
+    // that is true of all changes.
     lesson_state.start_index = u64::MAX;
     lesson_state.goals_reached = 0;
     lesson_state.shows_hint = false;
@@ -339,7 +339,7 @@ pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<u6
             }
             Err(error) => {
                 lesson_state.stage = LessonStage::Failed(error.to_string());
-                // The lesson has not started, so no change counts as earlier than it.
+                // Changes up to `start_index` are attributed to the lesson's setup. It has failed, so there are none.
                 lesson_state.start_index = 0;
             }
         }
@@ -384,7 +384,7 @@ fn advance(model: &Model, lesson_state: &mut LessonState) {
     match lesson_state.stage {
         LessonStage::CatchingUp(index) if model.cluster.index >= index && is_cluster_ready(model) => {
             for goal in &mut lesson_state.lesson.goals {
-                goal.begin(&fact_source);
+                goal.record_start_values(&fact_source);
             }
             lesson_state.stage = LessonStage::Running;
         }

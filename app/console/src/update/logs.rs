@@ -194,7 +194,8 @@ pub fn toggle_hold(model: &mut Model) {
 /// Pauses the automatic scrolling of the logs when the user scrolls up, and resumes it when the user jumps to the end.
 pub fn hold_or_follow(model: &mut Model, action: Action) {
     let Some(logs) = &mut model.logs else { return };
-    if !matches!(logs.subject, Subject::Screen(_)) {
+    let is_logs_screen = matches!(logs.subject, Subject::Screen(_));
+    if !is_logs_screen {
         return;
     }
     match action {

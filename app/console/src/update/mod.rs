@@ -160,6 +160,7 @@ fn handle_key(model: &mut Model, key: Key) {
     // Bring the rows up to date first, so that the key acts on the right one. Letters typed into a prompt skip this:
     // during fast typing, one rebuild for the next frame is enough.
     if !is_letter_for_input_line(model, key) {
+        // While a filter is being typed, only the first screenful of matches is found. The key may need all of them.
         model.finish_search();
         rebuild_rows(model);
     }

@@ -16,8 +16,8 @@ pub fn show(model: &mut Model, screen: ScreenId) {
     }
     if *model.screen() != screen {
         model.history.visit(screen);
-        // The first time stays with this visit in the history. The second hides the messages that were shown until now.
         model.history.current_mut().opened_ms = model.now_ms;
+        // Hide the messages that were shown on the previous screen.
         model.opened_ms = model.now_ms;
         model.request_rebuild(Rebuild::Rows);
     }
@@ -74,7 +74,7 @@ pub fn show_with_selection(model: &mut Model, screen: ScreenId, key: &str) {
     model.request_rebuild(Rebuild::Rows);
 }
 
-/// Shows the screen or the list that a tab stands for, with a filter.
+/// Shows what a tab stands for, with a filter: a whole screen, or the one list on it that `tab.part` names.
 pub fn show_tab(model: &mut Model, tab: &Tab, filter: &str) {
     match tab.part {
         Some(list) => show_list(model, tab.screen.clone(), list, filter),
@@ -145,6 +145,7 @@ pub fn go_back(model: &mut Model) {
         return;
     }
     if model.history.back() {
+        // Hide the messages that were shown on the screen that we have left.
         model.opened_ms = model.now_ms;
     } else {
         model.show_message(Level::Info, "this is the first screen; :q quits");

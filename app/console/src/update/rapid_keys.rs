@@ -13,7 +13,7 @@ use crate::model::{Level, Model, UnmarkedPaste};
 use crate::operations::OperationId;
 
 /// Keys that arrive within this time after a paste are treated as the next chunk of the same paste.
-const NEXT_PART_MS: i64 = 500;
+const PASTE_CHUNK_GAP_MS: i64 = 500;
 
 /// Handles keys that arrived together, as a paste or as typed keys. They are processed a few at a time, because earlier
 /// keys can open a prompt or a page, which changes how the later ones are interpreted.
@@ -89,7 +89,7 @@ fn is_paste(model: &Model, text: &[Key]) -> bool {
 fn recent_paste(model: &Model) -> Option<UnmarkedPaste> {
     let paste = model.unmarked_paste?;
     let age_ms = model.now_ms.saturating_sub(paste.at_ms);
-    if (0..NEXT_PART_MS).contains(&age_ms) { Some(paste) } else { None }
+    if (0..PASTE_CHUNK_GAP_MS).contains(&age_ms) { Some(paste) } else { None }
 }
 
 /// Whether the keys start by opening the command line or the filter, possibly after a digit that switches the screen.

@@ -60,7 +60,8 @@ pub fn translate(lesson: &mut Lesson) {
     }
 }
 
-/// Replaces the keys of a goal with the current ones. If the displayed keys change, adds a note to the hint.
+/// Updates the keys in a goal of an old lesson: those that demonstrate the solution (`show`), and those that are
+/// displayed beside the task (`keys`). If the displayed keys change, adds a note to the hint.
 fn translate_goal(goal: &mut Goal) {
     goal.show = translate_routes(&goal.show);
     let old_keys: Vec<String> = goal.keys.split_whitespace().map(str::to_owned).collect();
@@ -78,7 +79,7 @@ fn translate_goal(goal: &mut Goal) {
     }
 }
 
-/// Replaces the old key sequences in `ROUTES` with the current ones.
+/// Replaces the key sequences that led to a screen or page in earlier releases (`ROUTES`) with the current ones.
 ///
 /// A sequence is replaced only at points where a list is known to have the focus. Elsewhere a form may be open, and the
 /// same digits would be text for one of its fields.
@@ -160,6 +161,7 @@ fn keys_for_old_key(list: ListId, key_name: &str) -> Option<String> {
     keys_for_action(list, old_action)
 }
 
+/// Returns the current keys for the entry that `digit` chose in this list's menu in earlier releases.
 fn keys_for_old_menu_entry(list: ListId, digit: &str) -> Option<String> {
     // No cluster is at hand, so assume that the menu's conditional entries were not offered.
     let is_offered = |_| false;

@@ -101,6 +101,7 @@ fn merged_with_previous(new: ServiceSpec, before: &ServiceSpec) -> ServiceSpec {
             networks: keep_old_order(run.networks, &old.networks),
             mounts: keep_old_order(run.mounts, &old.mounts),
             ports: keep_old_order(run.ports, &old.ports),
+            // The counter that `service update --force` raises.
             force: old.force,
             ..run
         }

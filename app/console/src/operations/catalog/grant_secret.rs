@@ -211,7 +211,7 @@ pub enum GrantEdit {
 }
 
 impl GrantEdit {
-    /// The grant that the cell will contain once the edit is applied.
+    /// The grant that this edit adds. `None` if it removes one.
     pub fn grant(&self) -> Option<&Grant> {
         match self {
             Self::Add(grant) => Some(grant),
@@ -235,7 +235,7 @@ fn changes(edits: &BTreeMap<GrantCell, GrantEdit>) -> Vec<GrantChange> {
 }
 
 pub fn staged_page() -> Page {
-    Page::from_console_change(ConsoleChange::Staged, Vec::new()).titled("Change access to secrets")
+    Page::from_console_change(ConsoleChange::GrantEdits, Vec::new()).titled("Change access to secrets")
 }
 
 /// Creates the operation that sends all of the user's pending edits of the grant matrix in one request.

@@ -9,7 +9,10 @@ use crate::operations::page::args;
 pub fn find_page() -> Page {
     let mut form = Form::default();
     let text = form.add(hidden("Leaked text").hint("the value, or any text that contains it"));
-    Page::new(form, |_| args(["scan", "-"])).titled("Find a leaked value").with_verb("search").with_value(Some(text))
+    Page::new(form, |_| args(["scan", "-"]))
+        .titled("Find a leaked value")
+        .with_verb("search")
+        .with_secret_field(Some(text))
 }
 
 /// Builds the page that writes the report of a leak to a new file.

@@ -205,11 +205,11 @@ impl OperationId {
     /// only work with that layout.
     pub fn legacy_page(self, selected: &Selected<'_>) -> Result<Page, PageError> {
         let page = match self {
-            Self::CauseFault => fault::legacy_page(selected.view, selected.without_marks()?.node),
+            Self::CauseFault => fault::legacy_page(selected.view, selected.require_no_marked_rows()?.node),
             Self::RevokeSecret if selected.marked.is_none() && selected.version.is_none() => {
                 revoke::old_versions_page(selected.view, selected.secret()?)
             }
-            Self::GrantSecret => grant_secret::legacy_page(selected.without_marks()?)?,
+            Self::GrantSecret => grant_secret::legacy_page(selected.require_no_marked_rows()?)?,
             _ => self.build_page(selected)?,
         };
         Ok(self.with_origin_and_subjects(selected, page))
@@ -218,7 +218,7 @@ impl OperationId {
     /// Stores in the page which operation opened it, and a copy of the objects that it applies to. If one of those
     /// objects changes while the page is open, the console can then notice that and rebuild the page.
     fn with_origin_and_subjects(self, selected: &Selected<'_>, mut page: Page) -> Page {
-        page.origin = Some(Origin::Key(self));
+        page.origin = Some(Origin::Action(self));
         // A grant can be started without a row, but applies to the selected one if there is any.
         let uses_selection = self == Self::GrantSecret || !self.needs_no_row();
         if uses_selection {
@@ -233,32 +233,34 @@ impl OperationId {
         let view = selected.view;
         Ok(match self {
             Self::CreateSecret => secrets::create_page(view, NO_NAME),
-            Self::RotateSecret => secrets::rotate_page(view, &selected.secrets()?, secrets::OldValue::ByKindOfSecret),
+            Self::RotateSecret => {
+                secrets::rotate_page(view, &selected.secrets()?, secrets::EraseDefault::OnIfReplaceable)
+            }
             Self::RevokeSecret if selected.marked.is_some() => {
                 revoke::all_versions_page(view, &selected.secret_names()?)
             }
             Self::RevokeSecret => revoke::version_page(view, selected.secret()?, selected.version),
             Self::PruneSecret => revoke::prune_page(&selected.secret_names()?),
             Self::WriteOffCopies => unconfirmed_copies::write_off_page(view, &selected.secret_names()?)?,
-            Self::RemoveSecret => without_form(&["secret", "rm"], &selected.secret_names()?),
+            Self::RemoveSecret => page_without_form(&["secret", "rm"], &selected.secret_names()?),
             Self::PauseOrResumeRotation => steer_rotation::pause_or_resume_page(view, selected.secret()?)?,
             Self::CancelRotation => steer_rotation::cancel_page(view, selected.secret()?)?,
-            Self::GrantSecret => grant_secret::page(selected.without_marks()?)?,
-            Self::WithdrawSecret => without_form(
+            Self::GrantSecret => grant_secret::page(selected.require_no_marked_rows()?)?,
+            Self::WithdrawSecret => page_without_form(
                 &["service", "update", "--secret-rm", &selected.secret()?.name],
                 &selected.service_names()?,
             ),
             Self::CreateService => services::create_page(view),
             Self::ScaleService => services::scale_page(&selected.services()?, None),
-            Self::ReplaceTasks => without_form(&["service", "update", "--force"], &selected.service_names()?),
-            Self::RollBackService => without_form(&["service", "rollback"], &selected.service_names()?),
-            Self::RemoveService => without_form(&["service", "rm"], &selected.service_names()?),
+            Self::ReplaceTasks => page_without_form(&["service", "update", "--force"], &selected.service_names()?),
+            Self::RollBackService => page_without_form(&["service", "rollback"], &selected.service_names()?),
+            Self::RemoveService => page_without_form(&["service", "rm"], &selected.service_names()?),
             Self::PromoteOrDemoteNode => nodes::role_page(&selected.nodes()?),
             Self::SetAvailability => nodes::availability_page(&unambiguous_nodes(selected)?),
-            Self::EditLabels => nodes::labels_page(selected.without_marks()?.node()?),
+            Self::EditLabels => nodes::labels_page(selected.require_no_marked_rows()?.node()?),
             Self::RemoveNode => nodes::remove_page(&unambiguous_nodes(selected)?),
             Self::StepDown => nodes::step_down_page(view, selected.manager),
-            Self::CauseFault => fault::page(view, selected.without_marks()?.node),
+            Self::CauseFault => fault::page(view, selected.require_no_marked_rows()?.node),
             Self::RotateUnlockKey => Page::from_line(args(["swarm", "unlock-key", "--rotate"])),
             Self::ToggleAutolock => {
                 Page::from_line(args(["swarm", "update", &format!("--autolock={}", !keys::is_autolock_on(view))]))
@@ -287,9 +289,9 @@ impl OperationId {
             Self::AddMember => operators::member_page(view, selected.team()?),
             Self::RemoveTeam => Page::from_line(args(["team", "rm", &selected.team()?.name])),
             Self::RollBackSecret => {
-                cancel_or_rollback_page(view, selected.without_marks()?.secret()?, selected.version)?
+                cancel_or_rollback_page(view, selected.require_no_marked_rows()?.secret()?, selected.version)?
             }
-            Self::EditPolicy => policy::page(view, selected.without_marks()?.secret()?),
+            Self::EditPolicy => policy::page(view, selected.require_no_marked_rows()?.secret()?),
             Self::FindLeak => leak::find_page(),
             Self::SaveLeakReport => leak::report_page(selected.leak.ok_or(PageError::NoSecretSelected)?),
             Self::CreateConfig => from_files::config_page(),
@@ -315,7 +317,7 @@ fn cancel_or_rollback_page(view: &ClusterView, secret: &Secret, version: Option<
 }
 
 /// Builds a page without fields that runs the command once for each name.
-fn without_form(command: &[&str], names: &Targets<'_, str>) -> Page {
+fn page_without_form(command: &[&str], names: &Targets<'_, str>) -> Page {
     let mut lines = Vec::new();
     for name in names.iter() {
         let mut line: Vec<String> = command.iter().copied().map(str::to_owned).collect();

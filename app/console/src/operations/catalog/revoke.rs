@@ -50,6 +50,7 @@ pub fn is_version_gone(view: &ClusterView, secret: &Secret, version: u32) -> boo
 pub fn version_page(view: &ClusterView, secret: &Secret, version: Option<u32>) -> Page {
     // Version numbers start at 1.
     let Some(version @ 1..) = version else { return scope_page(view, secret, &Scope::WholeSecret) };
+    // Send the command without a form, so that the user sees the leader's explanation of why it cannot be revoked.
     if is_version_gone(view, secret, version) {
         return Page::from_line(args(["secret", "revoke", &format!("{}@{version}", secret.name)]));
     }

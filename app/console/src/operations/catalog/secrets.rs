@@ -25,63 +25,64 @@ const ISSUERS: [&str; 3] = ["certificate", "postgres", "mariadb"];
 const SOURCE_LABEL: &str = "New value";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum ValueSource {
+enum ValueOrigin {
     Random,
     Typed,
     File,
     /// Read from an external source. This is offered only for a new secret.
-    AtSource,
+    ExternalStore,
 }
 
 /// The form fields that say where a secret's new value comes from. The pages for creating and rotating share them.
 struct ValueFields {
-    source: FieldRef<Choice<ValueSource>>,
+    origin: FieldRef<Choice<ValueOrigin>>,
     length: FieldRef<Line>,
     typed: FieldRef<Hidden>,
     path: FieldRef<Line>,
-    trim: FieldRef<Switch>,
+    trims_newline: FieldRef<Switch>,
     store: FieldRef<Choice<String>>,
     store_path: FieldRef<Line>,
 }
 
 impl ValueFields {
     /// Adds the fields to the form. `stores` are the names of the external sources to offer.
-    fn add(form: &mut Form, default: ValueSource, length: u32, stores: &[&str]) -> Self {
+    fn add(form: &mut Form, default: ValueOrigin, length: u32, stores: &[&str]) -> Self {
         let mut options = vec![
-            (ValueSource::Random, "random"),
-            (ValueSource::Typed, "type or paste"),
-            (ValueSource::File, "from a file"),
+            (ValueOrigin::Random, "random"),
+            (ValueOrigin::Typed, "type or paste"),
+            (ValueOrigin::File, "from a file"),
         ];
         if !stores.is_empty() {
-            options.push((ValueSource::AtSource, "a source"));
+            options.push((ValueOrigin::ExternalStore, "a source"));
         }
-        let source = form.add(choice(SOURCE_LABEL, options).choose(&default));
+        let origin = form.add(choice(SOURCE_LABEL, options).choose(&default));
 
         let length = form.add(
             number("Characters", length)
                 .hint("never shown; does not change a password in another system")
-                .only_with(&source, &ValueSource::Random),
+                .only_with(&origin, &ValueOrigin::Random),
         );
-        let typed = form.add(hidden("Value").only_with(&source, &ValueSource::Typed));
-        let path = form.add(path("File", "").required().only_with(&source, &ValueSource::File));
-        let trim = form.add(switch("Final newline", false, "remove it").only_with(&source, &ValueSource::File));
+        let typed = form.add(hidden("Value").only_with(&origin, &ValueOrigin::Typed));
+        let path = form.add(path("File", "").required().only_with(&origin, &ValueOrigin::File));
+        let trims_newline =
+            form.add(switch("Final newline", false, "remove it").only_with(&origin, &ValueOrigin::File));
         let store = choice("Source", stores.iter().map(|&name| (name.to_owned(), name)));
-        let store = form.add(store.only_with(&source, &ValueSource::AtSource));
+        let store = form.add(store.only_with(&origin, &ValueOrigin::ExternalStore));
         let store_path = line("Path", "").required().hint("PATH, or PATH#FIELD");
-        let store_path = form.add(store_path.only_with(&source, &ValueSource::AtSource));
-        Self { source, length, typed, path, trim, store, store_path }
+        let store_path = form.add(store_path.only_with(&origin, &ValueOrigin::ExternalStore));
+        Self { origin, length, typed, path, trims_newline, store, store_path }
     }
 
     /// Returns the command-line arguments that say where the value comes from.
     fn to_args(&self, form: &Form) -> Vec<String> {
-        match self.source.chosen(form) {
-            ValueSource::Random => args(["--generate", self.length.text(form)]),
-            ValueSource::Typed => args(["-"]),
-            ValueSource::AtSource => {
+        match self.origin.chosen(form) {
+            ValueOrigin::Random => args(["--generate", self.length.text(form)]),
+            ValueOrigin::Typed => args(["-"]),
+            ValueOrigin::ExternalStore => {
                 args(["--from", &format!("{}:{}", self.store.chosen(form), self.store_path.text(form))])
             }
-            ValueSource::File if self.trim.is_on(form) => args(["--trim", self.path.text(form)]),
-            ValueSource::File => args([self.path.text(form)]),
+            ValueOrigin::File if self.trims_newline.is_on(form) => args(["--trim", self.path.text(form)]),
+            ValueOrigin::File => args([self.path.text(form)]),
         }
     }
 }
@@ -114,21 +115,22 @@ impl AgeFields {
         let required = line("Rotate after", "").required().hint("required, such as 30d");
         let manual = line("Remind after", "").hint("such as 90d; you rotate it manually");
         Self {
-            generated: form.add(optional_age_field().only_with(&value.source, &ValueSource::Random)),
+            generated: form.add(optional_age_field().only_with(&value.origin, &ValueOrigin::Random)),
             stored: form.add(optional_age_field().only_with_any(&value.store, &storing_sources)),
             issued: form.add(required.only_with_any(&value.store, &issuing_sources)),
-            manual: form.add(manual.only_with_any(&value.source, &[ValueSource::Typed, ValueSource::File])),
+            manual: form.add(manual.only_with_any(&value.origin, &[ValueOrigin::Typed, ValueOrigin::File])),
         }
     }
 
     /// Returns the options for the maximum age, if one is given. A random value is then also rotated automatically.
     fn to_args(self, form: &Form, value: &ValueFields) -> Vec<String> {
+        // The form has one field for each origin of a value, and shows only one of them.
         let fields = [self.generated, self.stored, self.issued, self.manual];
         let Some(visible_field) = fields.into_iter().find(|field| field.is_visible(form)) else { return Vec::new() };
         let age = visible_field.text(form);
         if age.is_empty() {
             Vec::new()
-        } else if *value.source.chosen(form) == ValueSource::Random {
+        } else if *value.origin.chosen(form) == ValueOrigin::Random {
             args(["--max-age", age, "--rotate-generate", value.length.text(form)])
         } else {
             args(["--max-age", age])
@@ -140,7 +142,7 @@ fn optional_age_field() -> NewField<Line> {
     line("Rotate after", "").hint("such as 90d; empty: no auto-rotation")
 }
 
-/// For a name such as `prod.API_KEY`, returns `prod` if that environment exists.
+/// For a name such as `prod.API_KEY`, returns `prod` if that environment (a named set of variables) exists.
 fn existing_environment<'a>(view: &ClusterView, name: &'a str) -> Option<&'a str> {
     let (prefix, _) = name.split_once('.')?;
     let mut variables = view.secrets.values().filter_map(environments::variable);
@@ -151,16 +153,16 @@ fn existing_environment<'a>(view: &ClusterView, name: &'a str) -> Option<&'a str
 /// environment's label and a typed value.
 pub fn create_page(view: &ClusterView, name: &str) -> Page {
     let environment = existing_environment(view, name);
-    let (labels, default_source) = match environment {
-        Some(environment) => (format!("{}={environment}", environments::LABEL), ValueSource::Typed),
-        None => (String::new(), ValueSource::Random),
+    let (labels, default_origin) = match environment {
+        Some(environment) => (format!("{}={environment}", environments::LABEL), ValueOrigin::Typed),
+        None => (String::new(), ValueOrigin::Random),
     };
     let mut stores: Vec<&str> = view.sources.values().map(sources::name).collect();
     stores.sort_unstable();
 
     let mut form = Form::default();
     let name = form.add(line("Name", name).required());
-    let value = ValueFields::add(&mut form, default_source, DEFAULT_LENGTH, &stores);
+    let value = ValueFields::add(&mut form, default_origin, DEFAULT_LENGTH, &stores);
     if environment.is_some() {
         // The name is already filled in, so start on the value (the third field). A user who typed the value into the
         // name field by mistake would have it shown and stored in plaintext.
@@ -183,7 +185,7 @@ pub fn create_page(view: &ClusterView, name: &str) -> Page {
         line.extend(value.to_args(form));
         line
     });
-    page.titled("New secret").with_value(Some(hidden_field))
+    page.titled("New secret").with_secret_field(Some(hidden_field))
 }
 
 /// Returns the length of the secret's value if the managers generate it. `None` if the value comes from elsewhere.
@@ -205,18 +207,18 @@ fn is_replaceable(secret: &Secret) -> bool {
 
 /// The default for the "erase the old value" switch on the page that rotates a secret.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub enum OldValue {
+pub enum EraseDefault {
     /// The switch is on, because the operator has typed `--erase-old`.
-    Erased,
+    On,
     /// The switch is on only if the secret gets its values from a generator or a source.
-    ByKindOfSecret,
+    OnIfReplaceable,
 }
 
 /// Builds the page for `secret rotate`.
 ///
 /// If a person has entered the value of any of these secrets, the page defaults to typing the new value and keeping the
 /// old one. Otherwise it defaults to a random value, or to the value of the secret's source.
-pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value: OldValue) -> Page {
+pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, erase_default: EraseDefault) -> Page {
     let mut form = Form::default();
     // The first secret decides the form for all of them. If it follows a source, there is nothing to choose: the form
     // only names the source, and has no fields for a value.
@@ -224,12 +226,12 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
         form.add(choice(SOURCE_LABEL, [((), format!("the current value of {}", follow.from))]));
         None
     } else {
-        let default = if secrets.iter().all(is_replaceable) { ValueSource::Random } else { ValueSource::Typed };
+        let default = if secrets.iter().all(is_replaceable) { ValueOrigin::Random } else { ValueOrigin::Typed };
         let length = secrets.iter().map(|secret| generated_length(secret).unwrap_or(DEFAULT_LENGTH)).max();
         let no_sources = [];
         Some(ValueFields::add(&mut form, default, length.unwrap_or(DEFAULT_LENGTH), &no_sources))
     };
-    let erase_switches = add_erase_switches(&mut form, view, secrets, value_fields.as_ref(), old_value);
+    let erase_switches = add_erase_switches(&mut form, view, secrets, value_fields.as_ref(), erase_default);
 
     let hidden_field = value_fields.as_ref().map(|fields| fields.typed);
     let targets = secrets.iter().map(|secret| (secret.name.clone(), follow_settings(secret).is_some())).collect();
@@ -243,7 +245,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, old_value:
         }
         line
     });
-    page.with_value(hidden_field)
+    page.with_secret_field(hidden_field)
 }
 
 /// Adds the switch for `--erase-old` to the form, and returns it. Adds nothing if there is no old value to erase.
@@ -255,7 +257,7 @@ fn add_erase_switches(
     view: &ClusterView,
     secrets: &Targets<'_, Secret>,
     value: Option<&ValueFields>,
-    old_value: OldValue,
+    erase_default: EraseDefault,
 ) -> Vec<FieldRef<Switch>> {
     let secrets_with_value: Vec<&Secret> = secrets.iter().filter(|secret| secret.current > 0).collect();
     if secrets_with_value.is_empty() {
@@ -265,7 +267,7 @@ fn add_erase_switches(
     let switched_on = switch("Old value", true, &text);
     let switched_off = switch("Old value", false, &text);
 
-    if old_value == OldValue::Erased {
+    if erase_default == EraseDefault::On {
         return vec![form.add(switched_on)];
     }
     // If a person has entered the old value, the cluster may hold the only copy, so by default it is kept.
@@ -275,8 +277,8 @@ fn add_erase_switches(
     let Some(value) = value else { return vec![form.add(switched_on)] };
     // A new value that is typed or read from a file may be wrong, so by default the old one is kept for a rollback.
     vec![
-        form.add(switched_on.only_with(&value.source, &ValueSource::Random)),
-        form.add(switched_off.only_without(&value.source, &ValueSource::Random)),
+        form.add(switched_on.only_with(&value.origin, &ValueOrigin::Random)),
+        form.add(switched_off.only_without(&value.origin, &ValueOrigin::Random)),
     ]
 }
 
@@ -308,7 +310,7 @@ mod tests {
             ..testing::secret("s", "db")
         };
         let view = ClusterView { secrets: [("s".to_owned(), secret.clone())].into(), ..ClusterView::default() };
-        let page = rotate_page(&view, &Targets::one(&secret), OldValue::ByKindOfSecret);
+        let page = rotate_page(&view, &Targets::one(&secret), EraseDefault::OnIfReplaceable);
         assert_eq!(page.command_lines(), [["secret", "rotate", "db"]], "the line gives no value");
     }
 }

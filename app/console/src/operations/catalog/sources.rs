@@ -82,7 +82,8 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
         }
         line
     });
-    page.titled(if replaces { "New credentials for a source" } else { "New source" }).with_value(Some(credentials))
+    page.titled(if replaces { "New credentials for a source" } else { "New source" })
+        .with_secret_field(Some(credentials))
 }
 
 pub fn import_page(source: &str) -> Page {

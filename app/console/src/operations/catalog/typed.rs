@@ -5,7 +5,7 @@ use wardroom_api::Labeled;
 use wardroom_api::v1::{Role, Secret};
 
 use super::monitoring::{alerts, backups};
-use super::secrets::OldValue;
+use super::secrets::EraseDefault;
 use super::{
     NO_NAME, cluster, fault, from_files, grant_secret, leak, nodes, operators, policy, revoke, rollback, secrets,
     services, sources, unconfirmed_copies,
@@ -42,10 +42,10 @@ pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         ["secret", "create"] => secrets::create_page(view, NO_NAME),
         ["secret", "create", name] => secrets::create_page(view, name),
         ["secret", "rotate", name] => {
-            secrets::rotate_page(view, &Targets::one(find_secret(selected, name)?), OldValue::ByKindOfSecret)
+            secrets::rotate_page(view, &Targets::one(find_secret(selected, name)?), EraseDefault::OnIfReplaceable)
         }
         ["secret", "rotate", "--erase-old", name] | ["secret", "rotate", name, "--erase-old"] => {
-            secrets::rotate_page(view, &Targets::one(find_secret(selected, name)?), OldValue::Erased)
+            secrets::rotate_page(view, &Targets::one(find_secret(selected, name)?), EraseDefault::On)
         }
         // As with the key for revoking, the page offers no choice of versions while rows are marked.
         ["secret", "revoke", name] if selected.marked.is_some() => {

@@ -65,11 +65,12 @@ pub type Rule = fn(&str) -> Result<(), String>;
 pub type PublicPart = fn(&str) -> Option<String>;
 
 impl Field {
-    /// Returns the part of a hidden text that may be displayed. `None` if there is none, or the text is incomplete.
+    /// Returns the part of a secret text that may be displayed, such as the host of a webhook address. `None` if there
+    /// is none, or the text is incomplete.
     pub fn public_part(&self) -> Option<String> {
-        let (Input::Hidden(secret), Some(describe)) = (&self.input, self.public_part) else { return None };
+        let (Input::Hidden(secret), Some(extract)) = (&self.input, self.public_part) else { return None };
         let bytes = Zeroizing::new(secret.copy());
-        describe(std::str::from_utf8(&bytes).ok()?.trim())
+        extract(std::str::from_utf8(&bytes).ok()?.trim())
     }
 
     /// Must be called before a key or paste is applied to the field. `is_text` says whether that input adds text.
@@ -90,7 +91,8 @@ impl Field {
 
     /// Applies a key press: edits the text, chooses an option or toggles the switch.
     pub(super) fn handle_key(&mut self, key: Key) -> Result<(), SecretInputError> {
-        self.begin_input(key.typed_char().is_some());
+        let is_text = key.typed_char().is_some();
+        self.begin_input(is_text);
         match &mut self.input {
             Input::Line(line) | Input::Number(line) => line.handle_key(key),
             Input::Choice { options, chosen } => {
@@ -154,11 +156,11 @@ impl Field {
         if fits { Ok(()) } else { Err(FormError::Truncated) }
     }
 
-    pub(super) fn is_hidden(&self) -> bool {
+    pub(super) fn is_secret(&self) -> bool {
         matches!(self.input, Input::Hidden(_))
     }
 
-    /// Whether the user still has to fill in this field: it is empty, and is either hidden or a required text field.
+    /// Whether the user still has to fill in this field: it is empty, and is for a secret or for required text.
     pub(super) fn needs_input(&self) -> bool {
         match &self.input {
             Input::Hidden(secret) => secret.is_empty(),

@@ -66,7 +66,8 @@ impl Form {
     pub fn searches_with_letter(&self, letter: char) -> bool {
         let Some(index) = self.focused_index() else { return false };
         let Input::Choice { options, .. } = &self.fields[index].input else { return false };
-        !self.controls_hidden_field(index) && options.iter().any(|option| option.starts_with(letter))
+        // On a choice such as "type or paste", the letter may be the start of a secret value.
+        !self.can_show_secret_field(index) && options.iter().any(|option| option.starts_with(letter))
     }
 
     /// Whether the user is probably about to type a secret value: the focus is on a choice that is set to something
@@ -75,12 +76,12 @@ impl Form {
         let visible = self.visible_indexes();
         let Some(index_below) = visible.get(self.focus + 1) else { return false };
         let Input::Hidden(secret) = &self.fields[*index_below].input else { return false };
-        secret.is_empty() && self.controls_hidden_field(visible[self.focus])
+        secret.is_empty() && self.can_show_secret_field(visible[self.focus])
     }
 
     /// Whether the focus is on the choice that selects where a secret value comes from.
     pub fn is_on_value_source_choice(&self) -> bool {
-        self.focused_index().is_some_and(|index| self.controls_hidden_field(index))
+        self.focused_index().is_some_and(|index| self.can_show_secret_field(index))
     }
 
     /// Whether the focus is on a number field.
@@ -108,15 +109,15 @@ impl Form {
 
     /// Whether the choice field at `choice_index` has an option, such as "type or paste", that brings up a field for a
     /// secret value. Letters typed on such a choice may be meant as that value.
-    fn controls_hidden_field(&self, choice_index: usize) -> bool {
-        self.option_with_hidden_field(choice_index).is_some()
+    fn can_show_secret_field(&self, choice_index: usize) -> bool {
+        self.option_showing_secret_field(choice_index).is_some()
     }
 
     /// Returns the index of the option that brings up a field for a secret value, in the choice field at
     /// `choice_index`. A secret field that appears with several options does not count.
-    fn option_with_hidden_field(&self, choice_index: usize) -> Option<usize> {
+    fn option_showing_secret_field(&self, choice_index: usize) -> Option<usize> {
         for field in &self.fields {
-            if field.is_hidden()
+            if field.is_secret()
                 && let Visibility::With(condition) = &field.visibility
                 && condition.field == choice_index
                 && let [option] = condition.options.as_slice()
@@ -160,7 +161,7 @@ impl Form {
 
     /// Whether the focus is on a hidden field.
     pub fn hides_input(&self) -> bool {
-        self.focused_field().is_some_and(Field::is_hidden)
+        self.focused_field().is_some_and(Field::is_secret)
     }
 
     /// Whether closing the form would lose enough input to warrant a warning: a secret value, or text in two or more
@@ -185,8 +186,8 @@ impl Form {
     }
 
     /// In the choice field at `choice_index`, selects the option that brings up a field for a secret value, if any.
-    fn choose_hidden_input(&mut self, choice_index: usize) {
-        if let Some(option) = self.option_with_hidden_field(choice_index)
+    fn choose_option_showing_secret_field(&mut self, choice_index: usize) {
+        if let Some(option) = self.option_showing_secret_field(choice_index)
             && let Input::Choice { chosen, .. } = &mut self.fields[choice_index].input
         {
             *chosen = option;
@@ -195,9 +196,9 @@ impl Form {
 
     /// Moves the focus to a field for a secret value. If the field appears only with a certain option, such as "type or
     /// paste", selects that option first. Returns false if the field could not be made visible.
-    pub fn focus_hidden(&mut self, field: FieldRef<Hidden>) -> bool {
+    pub fn focus_secret_field(&mut self, field: FieldRef<Hidden>) -> bool {
         if let Visibility::With(OptionsRef { field: choice_index, .. }) = self.fields[field.index].visibility {
-            self.choose_hidden_input(choice_index);
+            self.choose_option_showing_secret_field(choice_index);
         }
         let Some(position) = field.visible_position(self) else { return false };
         self.focus = position;
@@ -215,14 +216,14 @@ impl Form {
 
     /// Wipes the secret fields, and moves the focus to the first of them. When the user types the value again, it then
     /// goes into that field and is not taken for commands.
-    pub fn reset_hidden_fields(&mut self) {
+    pub fn reset_secret_fields(&mut self) {
         self.wipe();
-        if let Some(position) = self.visible_indexes().iter().position(|index| self.fields[*index].is_hidden()) {
+        if let Some(position) = self.visible_indexes().iter().position(|index| self.fields[*index].is_secret()) {
             self.focus = position;
         }
     }
 
-    /// Returns the indexes of the visible fields.
+    /// Returns the indexes of the visible fields. A field can depend on the option chosen in an earlier, visible field.
     pub fn visible_indexes(&self) -> Vec<usize> {
         let mut visible = Vec::new();
         for (index, field) in self.fields.iter().enumerate() {
@@ -347,12 +348,12 @@ impl Form {
     /// paste" and pastes into the hidden field instead. The caller wipes the text.
     pub fn paste(&mut self, text: &str) -> Result<(), FormError> {
         let Some(index) = self.focused_index() else { return Err(FormError::NoFocus) };
-        self.choose_hidden_input(index);
+        self.choose_option_showing_secret_field(index);
 
         let is_choice = matches!(self.fields[index].input, Input::Choice { .. });
-        let is_hidden_below =
-            self.visible_indexes().get(self.focus + 1).is_some_and(|below| self.fields[*below].is_hidden());
-        if is_choice && is_hidden_below {
+        let is_secret_field_below =
+            self.visible_indexes().get(self.focus + 1).is_some_and(|below| self.fields[*below].is_secret());
+        if is_choice && is_secret_field_below {
             self.focus_next();
             return self.paste(text);
         }

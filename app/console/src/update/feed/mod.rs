@@ -165,6 +165,7 @@ pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<Re
         return;
     }
     if model.daemon_probe == Some(request_id) {
+        // Only a daemon knows this call. Any other local server runs all nodes of its cluster in one process.
         model.is_embedded = matches!(response, Err(CallError::UnknownCall(_)));
         return;
     }

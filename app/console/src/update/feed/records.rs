@@ -11,15 +11,15 @@ use crate::model::{Link, Model, Rebuild};
 use crate::operations::{Call, Response};
 use crate::rows::lists;
 
-/// When the view has more than this many audit records, all but the newest `STREAMED_KEPT` are dropped. This limits the
-/// memory of a console that stays open for weeks.
-const STREAMED_MAX: usize = 10_000;
-const STREAMED_KEPT: usize = 1_000;
+/// When the view has more than this many audit records, all but the newest `VIEW_RECORDS_KEPT` are dropped. This limits
+/// the memory of a console that stays open for weeks.
+const VIEW_RECORDS_MAX: usize = 10_000;
+const VIEW_RECORDS_KEPT: usize = 1_000;
 
 /// Limits the number of audit records in the view, and requests the older records if something needs them.
 pub fn sync(model: &mut Model) {
-    if model.cluster.audit.len() > STREAMED_MAX {
-        while model.cluster.audit.len() > STREAMED_KEPT {
+    if model.cluster.audit.len() > VIEW_RECORDS_MAX {
+        while model.cluster.audit.len() > VIEW_RECORDS_KEPT {
             model.cluster.audit.pop_first();
         }
         // The older records that were fetched would no longer connect to those that remain.

@@ -30,12 +30,12 @@ pub fn update_loading(model: &mut Model, message: &WatchMessage) {
             }
         }
         Some(watch_message::Body::Changes(changes)) => {
-            let Some(unread) = &mut model.unread_secrets else { return };
+            let Some(loading) = &mut model.unread_secrets else { return };
             for change in &changes.changes {
                 if let Some(change::Action::Removed(key)) = &change.action
                     && key.kind() == Kind::Secret
                 {
-                    unread.removed.insert(key.id.clone());
+                    loading.removed.insert(key.id.clone());
                 }
             }
         }
@@ -43,15 +43,15 @@ pub fn update_loading(model: &mut Model, message: &WatchMessage) {
     }
 }
 
-/// Requests the next page, if secrets are still unread. The response to any earlier request will be ignored.
+/// Requests the next page, if some secrets are not loaded yet. The response to any earlier request will be ignored.
 pub fn request_next_page(model: &mut Model) {
-    let Some(unread) = &model.unread_secrets else { return };
-    let after = unread.after.clone();
+    let Some(loading) = &model.unread_secrets else { return };
+    let after = loading.after.clone();
     // With `stale`, the connected manager answers from its own replica, even if there is no leader.
     let request = ListRequest { kind: Kind::Secret.into(), stale: true, limit: PAGE_SIZE, after, ..Default::default() };
     let request_id = model.call(Call::List(request));
-    if let Some(unread) = &mut model.unread_secrets {
-        unread.request_id = Some(request_id);
+    if let Some(loading) = &mut model.unread_secrets {
+        loading.request_id = Some(request_id);
     }
 }
 
@@ -63,26 +63,26 @@ pub fn tick(model: &mut Model) {
 }
 
 pub fn awaits(model: &Model, request_id: RequestId) -> bool {
-    model.unread_secrets.as_ref().is_some_and(|unread| unread.request_id == Some(request_id))
+    model.unread_secrets.as_ref().is_some_and(|loading| loading.request_id == Some(request_id))
 }
 
 /// Adds a page of secrets to the view, and requests the next page unless this was the last one.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
-    let Some(mut unread) = model.unread_secrets.take() else { return };
-    unread.request_id = None;
+    let Some(mut loading) = model.unread_secrets.take() else { return };
+    loading.request_id = None;
     let page = match response {
-        Ok(Response::Listed(page)) if page.index >= unread.snapshot_index => page,
+        Ok(Response::Listed(page)) if page.index >= loading.snapshot_index => page,
         // The request has failed or the page is too old. The next tick repeats the request.
         _ => {
-            model.unread_secrets = Some(unread);
+            model.unread_secrets = Some(loading);
             return;
         }
     };
-    let is_first_page = unread.after.is_empty();
+    let is_first_page = loading.after.is_empty();
     let is_last_page = page.next.is_empty();
-    unread.after = page.next;
+    loading.after = page.next;
 
-    let added_ids = add_missing_secrets(model, &unread, page.objects);
+    let added_ids = add_missing_secrets(model, &loading, page.objects);
     // The list of secrets has been left empty since the snapshot. Fill it now that its first rows are known.
     if is_first_page {
         model.order_secrets();
@@ -91,7 +91,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
         model.cluster.left_out = SecretsLeftOut::default();
     } else {
         subtract_from_left_out(model, &added_ids);
-        model.unread_secrets = Some(unread);
+        model.unread_secrets = Some(loading);
         request_next_page(model);
     }
 
@@ -102,14 +102,14 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
 
 /// Adds a page's secrets to the view, and returns the ids of those that were added. If the event stream has already
 /// delivered or removed a secret, it is skipped, because the stream keeps it up to date and the page may be older.
-fn add_missing_secrets(model: &mut Model, unread: &UnreadSecrets, secrets: Vec<Object>) -> Vec<String> {
+fn add_missing_secrets(model: &mut Model, loading: &UnreadSecrets, secrets: Vec<Object>) -> Vec<String> {
     let mut added_ids = Vec::new();
     let mut changes = Vec::new();
     for secret in secrets {
         let Some(key) = secret.key() else { continue };
         // A source is stored as a secret, but the view keeps sources in a map of their own.
         let is_in_view = model.cluster.secrets.contains_key(&key.id) || model.cluster.sources.contains_key(&key.id);
-        if !is_in_view && !unread.removed.contains(&key.id) {
+        if !is_in_view && !loading.removed.contains(&key.id) {
             added_ids.push(key.id);
             changes.push(Change { action: Some(change::Action::Put(secret)) });
         }

@@ -58,7 +58,8 @@ pub fn run(model: &mut Model) {
 /// nothing, or for a toggle that the user can undo by pressing the same key again.
 pub fn run_unconfirmed(model: &mut Model, operation: Operation) {
     let request_id = model.new_request_id();
-    let job = Job { requests: operation.requests.clone(), input: None, stage: Stage::Run(None) };
+    let no_plan_to_compare = None;
+    let job = Job { requests: operation.requests.clone(), input: None, stage: Stage::Run(no_plan_to_compare) };
     model.effects.push(Effect::Run(request_id, job));
     model.detached_jobs.push(DetachedJob { request_id, operation });
 }
@@ -112,6 +113,6 @@ fn focus_missing_input(state: &mut OperationPage) {
         state.page.form.focus = state.page.form.position_after_fields();
     } else if state.operation.is_ok() && state.page.passphrase_problem().is_some() {
         // The rest of the form is valid. This wipes the passphrase and moves the focus to its first field.
-        state.page.form.reset_hidden_fields();
+        state.page.form.reset_secret_fields();
     }
 }

@@ -13,7 +13,7 @@ pub fn advance(state: &mut OperationPage) {
     let can_run = state.operation.is_ok() && !state.is_refused();
     let previous_focus = state.page.form.focus;
     state.page.form.focus_next_required(can_run);
-    return_to_hidden_input(state, previous_focus);
+    return_to_secret_field(state, previous_focus);
 
     let is_stuck_in_text_field = state.page.form.focus == previous_focus && state.page.form.takes_text();
     if is_stuck_in_text_field && state.note.is_none() {
@@ -23,7 +23,7 @@ pub fn advance(state: &mut OperationPage) {
 
 /// Moves the focus back to a secret field that it has skipped, if that field is empty or has an invalid passphrase.
 /// `previous_focus` is where the focus was before the user pressed `enter`.
-fn return_to_hidden_input(state: &mut OperationPage, previous_focus: usize) {
+fn return_to_secret_field(state: &mut OperationPage, previous_focus: usize) {
     let (field, problem) = if let Some(value_field) = state.page.value_field()
         && state.lacks_value()
     {
@@ -56,7 +56,7 @@ fn return_to_hidden_input(state: &mut OperationPage, previous_focus: usize) {
 /// cause, such as a backup's passphrase, it is also wiped.
 pub fn after_failure(state: &mut OperationPage) {
     if state.page.retype_value_on_failure {
-        state.page.form.reset_hidden_fields();
+        state.page.form.reset_secret_fields();
     } else if let Some(field) = state.page.value_field()
         && let Some(position) = field.visible_position(&state.page.form)
     {

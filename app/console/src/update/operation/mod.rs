@@ -46,7 +46,8 @@ pub fn open_selected(model: &mut Model, id: OperationId) {
 }
 
 /// Whether to open the old layout of this operation's page. That is the case while a lesson is replaying keys that may
-/// have been recorded with the old layout.
+/// have been recorded with the old layout: on any page in a lesson of the old file format, and on the page for granting
+/// a secret in every lesson.
 fn lesson_expects_former_page(model: &Model, id: OperationId) -> bool {
     let Some(lesson_state) = &model.lesson_state else { return false };
     let is_demonstrating = !lesson_state.pending_keys.is_empty();
@@ -56,6 +57,7 @@ fn lesson_expects_former_page(model: &Model, id: OperationId) -> bool {
 /// Opens the page of an operation, and starts to compute its plan.
 pub fn open(model: &mut Model, new_page: Page) {
     model.overlay = None;
+    // Hide the messages that were shown before this page.
     model.opened_ms = model.now_ms;
     let operation = plan::to_operation(model, &new_page);
     let mut state = OperationPage::new(new_page, operation);

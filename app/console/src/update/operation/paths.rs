@@ -53,10 +53,10 @@ fn with_timestamp(name: &str, now_ms: i64) -> String {
 }
 
 /// Completes the focused path as far as all possible completions agree, as a shell does. Returns false if the path
-/// already names a file or has no completions.
+/// has not been looked up yet, already names a file, or has no completions.
 pub fn complete(state: &mut OperationPage) -> bool {
     let Some(path) = state.page.form.focused_path() else { return false };
-    let Some(PathInfo { file: Err(_), names }) = state.path_info(path) else { return false };
+    let Some(PathInfo { file: Err(_no_readable_file), names }) = state.path_info(path) else { return false };
     let (Some(first), Some(last)) = (names.first(), names.last()) else { return false };
 
     // The names are sorted, so the prefix that the first and the last one share is common to all.

@@ -21,7 +21,7 @@ pub fn to_operation(model: &Model, page: &Page) -> Result<Operation, OperationEr
         return Err(OperationError::Outdated(subject.name().to_owned()));
     }
     match &page.console_change {
-        Some(ConsoleChange::Staged) => Ok(grant_secret::staged_operation(&model.staged)),
+        Some(ConsoleChange::GrantEdits) => Ok(grant_secret::staged_operation(&model.staged)),
         Some(ConsoleChange::Edited(edited)) => edit_service::operation(edited, view),
         Some(ConsoleChange::Config(edited)) => edit_config::operation(edited, view),
         None => {
@@ -95,8 +95,8 @@ fn request_plan_if_needed(model: &mut Model) {
         return;
     }
 
-    // Most plans are recomputed on each key. They do not get the secret input, so that a half-typed value is not sent
-    // anywhere. Slow plans wait until the user has left the field, and text from the editor is complete.
+    // Planning gets the secret input only if it cannot be half typed. A slow plan is computed after the user has left
+    // the field, and a `console_change`, such as text from the editor, is not typed on this page.
     let is_input_complete = state.page.has_slow_plan || state.page.console_change.is_some();
     let input = if is_input_complete { standard_input(&state.page) } else { None };
     let job = Job { requests: operation.requests.clone(), input, stage: Stage::Plan };
@@ -166,7 +166,7 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
 fn reload_page(model: &Model, page: &Page) -> Option<Page> {
     let selected = selection::operation_targets(model);
     let new_page = match page.origin.as_ref()? {
-        Origin::Key(id) => id.page(&selected).ok()?,
+        Origin::Action(id) => id.page(&selected).ok()?,
         Origin::Typed(args) => typed::page(args, &selected).ok()?,
     };
     let has_same_subjects = new_page.subjects.iter().map(Subject::name).eq(page.subjects.iter().map(Subject::name));

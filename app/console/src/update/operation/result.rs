@@ -56,7 +56,7 @@ fn on_page_change_finished(model: &mut Model, transcripts: Vec<Transcript>) {
     }
     let Some(state) = model.operation.take() else { return };
     let Ok(operation) = &state.operation else { return };
-    if state.page.console_change == Some(ConsoleChange::Staged) {
+    if state.page.console_change == Some(ConsoleChange::GrantEdits) {
         model.staged.clear();
     }
 
@@ -93,6 +93,7 @@ fn show_failure_on_page(model: &mut Model, transcript: &Transcript) -> bool {
             show_warning(model, text);
         }
         (_, None) => return false,
+        // The plan is no longer the one that the user has confirmed, so nothing was changed.
         (_, Some(error)) if transcript.is_outdated => {
             state.confirmation.clear();
             plan::replan(model);

@@ -64,7 +64,7 @@ pub fn add_page() -> Page {
         line.extend(option_args("--heartbeat", heartbeat.text(form)));
         line
     });
-    page.titled("New alert receiver").with_value(Some(address))
+    page.titled("New alert receiver").with_secret_field(Some(address))
 }
 
 /// Builds the page that edits an alert receiver. Its kind (Slack, webhook and so on) cannot be changed here, because
@@ -98,7 +98,7 @@ pub fn edit_page(receiver: &Receiver) -> Page {
         line.extend(option_args("--heartbeat", heartbeat.text(form)));
         line
     });
-    page.titled(format!("Edit receiver {}", receiver.name)).with_value(address).requiring_change()
+    page.titled(format!("Edit receiver {}", receiver.name)).with_secret_field(address).requiring_change()
 }
 
 /// Builds the page that removes the selected alert receiver, or the selected forwarder of the audit log.
@@ -140,6 +140,7 @@ pub fn mute_page(name: &str) -> Page {
     page.titled(format!("Mute {name}"))
 }
 
+/// Builds the page for the alert settings. `Hours` and `Networks` say when and from where operators are expected.
 pub fn settings_page(view: &ClusterView) -> Page {
     let settings = view.monitoring.clone().unwrap_or_default();
     let mut form = Form::default();

@@ -57,7 +57,7 @@ pub fn schedule_page(view: &ClusterView) -> Page {
 /// The form fields for the path of a backup, and for the passphrase or age identity file that decrypts it.
 struct BackupFields {
     file: FieldRef<Line>,
-    has_identity: FieldRef<Choice<bool>>,
+    uses_identity_file: FieldRef<Choice<bool>>,
     passphrase: FieldRef<Hidden>,
     identity: FieldRef<Line>,
 }
@@ -71,21 +71,22 @@ impl BackupFields {
         let file = form.add(path("File", &default_file).required());
         let keys = choice("Decrypt with", [(false, "a passphrase"), (true, "an age identity")]);
         // A scheduled backup is always encrypted to age recipients, so it needs an identity.
-        let has_identity = form.add(keys.choose(&backup.is_some_and(|backup| backup.scheduled)));
-        let passphrase = form.add(hidden("Passphrase").only_with(&has_identity, &false));
-        let identity = form.add(path("Identity file", "").required().only_with(&has_identity, &true));
+        let uses_identity_file = form.add(keys.choose(&backup.is_some_and(|backup| backup.scheduled)));
+        let passphrase = form.add(hidden("Passphrase").only_with(&uses_identity_file, &false));
+        let identity = form.add(path("Identity file", "").required().only_with(&uses_identity_file, &true));
         // If a backup is selected, its path is already filled in, so start on the third field: the passphrase or
         // identity. Otherwise a user who starts typing at once would put the passphrase, visibly, into the path.
         if backup.is_some() {
             form.focus = 2;
         }
-        Self { file, has_identity, passphrase, identity }
+        Self { file, uses_identity_file, passphrase, identity }
     }
 
+    /// Returns the arguments that name the backup and its key: an age identity file, or a passphrase on standard input.
     fn to_args(&self, form: &Form) -> Vec<String> {
-        let has_identity = *self.has_identity.chosen(form);
+        let uses_identity_file = *self.uses_identity_file.chosen(form);
         let (name, value) =
-            if has_identity { ("--identity-file", self.identity.text(form)) } else { ("--passphrase-file", "-") };
+            if uses_identity_file { ("--identity-file", self.identity.text(form)) } else { ("--passphrase-file", "-") };
         // `args` drops empty strings. If the identity file is still empty, the backup's path would then be taken for
         // the option's value, so use a placeholder.
         args([name, if value.is_empty() { "FILE" } else { value }, self.file.text(form)])
