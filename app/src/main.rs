@@ -123,7 +123,7 @@ fn print_command_error(report: &Report, selection: &Selection) -> ExitCode {
         // The managers store the config `app` as a secret, and their messages call it `secret config/app`.
         let text = config_names::with_config_names(&report.to_string());
         // A write error is ignored, because it cannot be reported anywhere.
-        let _ = writeln!(io::stderr(), "{}", Advice::new(selection, &COMMANDS).add_options(&text));
+        let _ = writeln!(io::stderr(), "{}", Advice::new(selection, &COMMANDS).add_cluster_options(&text));
     }
     ExitCode::from(report.exit as u8)
 }
@@ -217,7 +217,7 @@ fn handle_console_exit(mut console_exit: ConsoleExit, arguments: &Arguments) -> 
 fn run_console_on_context(context: String, arguments: &Arguments) -> Result<ConsoleExit, Report> {
     let selection = Selection { context: Some(context), ..Selection::default() };
     run_console_on(&selection, arguments).map_err(|report| {
-        let hint = report.hint.map(|hint| Advice::new(&selection, &COMMANDS).add_options(&hint));
+        let hint = report.hint.map(|hint| Advice::new(&selection, &COMMANDS).add_cluster_options(&hint));
         Report { hint, ..report }
     })
 }

@@ -58,7 +58,7 @@ impl Advice {
 
     /// Inserts the options that selected the cluster, such as `--context prod`, after the program's name in each
     /// command line that the text suggests, if that command can use them.
-    pub fn add_options(&self, text: &str) -> String {
+    pub fn add_cluster_options(&self, text: &str) -> String {
         let options = &self.options;
         if options.is_empty() {
             return text.to_owned();
@@ -133,7 +133,7 @@ mod tests {
             Some(("--bundle", bundle)) => Selection { bundle: Some(bundle.into()), ..Selection::default() },
             _ => Selection::default(),
         };
-        Advice::new(&selection, &COMMANDS).add_options(text)
+        Advice::new(&selection, &COMMANDS).add_cluster_options(text)
     }
 
     #[test]

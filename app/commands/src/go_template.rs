@@ -6,7 +6,7 @@ use std::borrow::Borrow;
 use gotmpl::{Template, TemplateError, ToValue, Value};
 use serde_json::Value as Json;
 use wardroom_report::Report;
-use wardroom_template::{Budget, LimitedTemplate, VALUE_BYTES, binary};
+use wardroom_template::{Budget, LimitedTemplate, VALUE_OVERHEAD_BYTES, binary};
 
 /// Renders the template once for each document. To stop a runaway template, the steps and memory for all documents
 /// together are limited by one [`Budget`], which is topped up for each document.
@@ -52,7 +52,7 @@ fn template_error(error: &TemplateError, document: &Json) -> Report {
 /// Splits `text` at each `separator` into a list for use in a template. Fails if so long a list would exceed the
 /// template's resource budget.
 pub fn split(text: &str, separator: &str, budget: &Budget) -> Result<Value, TemplateError> {
-    budget.check_can_afford(text.matches(separator).count(), VALUE_BYTES)?;
+    budget.check_can_afford(text.matches(separator).count(), VALUE_OVERHEAD_BYTES)?;
     Ok(Value::List(text.split(separator).map(ToValue::to_value).collect()))
 }
 

@@ -11,7 +11,7 @@ use zeroize::Zeroizing;
 pub use wardroom_sources::trim_value;
 
 /// A value must be shorter than this, which is Docker's limit of 500 KiB.
-pub const TOO_LONG: usize = 512_000;
+pub const VALUE_SIZE_LIMIT: usize = 512_000;
 
 /// Turns bytes into a value, unless they are empty, too long or only whitespace. Errors name `origin` as their source.
 pub fn validate(mut bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<SecretBytes, Report> {
@@ -31,7 +31,7 @@ fn check_size(bytes: &[u8], origin: &str) -> Result<(), Report> {
         return Err(Report::usage(format!("error reading from {origin}: data is empty"))
             .hint("check the file or the variable that the value comes from; use --generate N for a random value"));
     }
-    if bytes.len() >= TOO_LONG {
+    if bytes.len() >= VALUE_SIZE_LIMIT {
         return Err(Report::usage("secret data must be larger than 0 and less than 512000 bytes")
             .hint("encrypt the data, store it elsewhere, and store only the key in wardroom"));
     }

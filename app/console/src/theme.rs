@@ -25,10 +25,10 @@ pub enum Tone {
     /// Text that matches the user's search.
     Hit,
     /// This and the next three tones only tell things apart, such as the tasks in a log. Their colours mean no state.
-    FirstTask,
-    SecondTask,
-    ThirdTask,
-    FourthTask,
+    FirstSeries,
+    SecondSeries,
+    ThirdSeries,
+    FourthSeries,
 }
 
 /// A background colour for a small label or box that shows a state. A symbol on it shows the same state, so that
@@ -118,10 +118,10 @@ impl Theme {
             Tone::Good => self.pick_colour(114, 22, Some(Color::Green)),
             Tone::Warning | Tone::Hit => self.pick_colour(221, 94, Some(yellow)),
             Tone::Bad => self.pick_colour(210, 124, Some(Color::LightRed)),
-            Tone::FirstTask => self.pick_colour(111, 25, Some(Color::Cyan)),
-            Tone::SecondTask => self.pick_colour(183, 91, Some(Color::Magenta)),
-            Tone::ThirdTask => self.pick_colour(216, 58, Some(yellow)),
-            Tone::FourthTask => self.pick_colour(115, 23, Some(Color::Green)),
+            Tone::FirstSeries => self.pick_colour(111, 25, Some(Color::Cyan)),
+            Tone::SecondSeries => self.pick_colour(183, 91, Some(Color::Magenta)),
+            Tone::ThirdSeries => self.pick_colour(216, 58, Some(yellow)),
+            Tone::FourthSeries => self.pick_colour(115, 23, Some(Color::Green)),
         }
     }
 
@@ -306,10 +306,10 @@ mod tests {
         Tone::Warning,
         Tone::Bad,
         Tone::Hit,
-        Tone::FirstTask,
-        Tone::SecondTask,
-        Tone::ThirdTask,
-        Tone::FourthTask,
+        Tone::FirstSeries,
+        Tone::SecondSeries,
+        Tone::ThirdSeries,
+        Tone::FourthSeries,
     ];
 
     /// Relative luminance by WCAG 2, for a colour beyond the first sixteen.

@@ -26,7 +26,7 @@ pub enum Replaced {
 /// `None` if the value may be deployed.
 ///
 /// `plan` is the result of a dry run of rotating the secret to the file's value, which differs from the current value.
-pub fn check_replaced(secret: &Secret, plan: &Plan) -> Option<Replaced> {
+pub fn reason_to_skip_deployment(secret: &Secret, plan: &Plan) -> Option<Replaced> {
     // Only a match with the last deployed version or a later one counts. If the file matches an even older version,
     // somebody must have edited the file back to that value on purpose.
     if let Some(version) = version_with_same_value(secret, plan)
@@ -113,7 +113,7 @@ mod tests {
         };
         let of = |deployed: &str, text: &str| {
             let check = PlanCheck { level: CheckLevel::Warn.into(), text: text.to_owned() };
-            check_replaced(&secret(deployed), &Plan { checks: vec![check], ..Plan::default() })
+            reason_to_skip_deployment(&secret(deployed), &Plan { checks: vec![check], ..Plan::default() })
         };
         assert_eq!(of("1", "the value was used before, in version 1"), Some(Replaced::Since(1)));
         assert_eq!(of("", "the value was used before, in version 2"), Some(Replaced::Since(2)));
@@ -130,8 +130,8 @@ mod tests {
         assert_eq!(restored_version(&secret("1"), &plan), None, "the file has not changed");
 
         let mut shortened = Secret { version_index: 9, ..secret("") };
-        assert_eq!(check_replaced(&shortened, &Plan::default()), None);
+        assert_eq!(reason_to_skip_deployment(&shortened, &Plan::default()), None);
         shortened.versions.remove(0);
-        assert_eq!(check_replaced(&shortened, &Plan::default()), Some(Replaced::Unknown(1)));
+        assert_eq!(reason_to_skip_deployment(&shortened, &Plan::default()), Some(Replaced::Unknown(1)));
     }
 }

@@ -71,7 +71,7 @@ impl Usage {
     }
 
     /// Returns the replicated services that have a task on a node that is down. Another node may take over such a task.
-    pub(crate) fn services_to_move(&self) -> impl Iterator<Item = &ServiceId> {
+    pub(crate) fn services_with_unreachable_tasks(&self) -> impl Iterator<Item = &ServiceId> {
         self.tasks_on_down_nodes.values()
     }
 
@@ -273,7 +273,7 @@ fn published_ports(run: &RunSpec) -> impl Iterator<Item = String> {
 
 /// Returns whether the service's existing tasks may stay on the node. They may stay on a paused node, but not on a
 /// drained node, nor on a node that no longer meets the service's constraints.
-pub(crate) fn keeps_tasks(state: &State, id: &NodeId, service: &Service) -> bool {
+pub(crate) fn may_tasks_stay_on_node(state: &State, id: &NodeId, service: &Service) -> bool {
     let Some(node) = state.nodes().get(id) else { return false };
     keeps_existing_tasks(node) && is_node_eligible(state, node, &service.spec)
 }
@@ -286,7 +286,7 @@ fn keeps_existing_tasks(node: &Node) -> bool {
 ///
 /// That is the case if its node met the service's previous constraints, but does not meet the new ones. The task then
 /// moves when the rolling update reaches it. Tasks of global services never move.
-pub(crate) fn is_displaced(state: &State, service: &Service, task: &Task) -> bool {
+pub(crate) fn must_move_for_new_constraints(state: &State, service: &Service, task: &Task) -> bool {
     let Some(node_id) = &task.node else { return false };
     let Some(node) = state.nodes().get(node_id) else { return false };
     let Some(previous_spec) = &service.previous else { return false };

@@ -89,7 +89,7 @@ pub(crate) fn may_use_old_value(state: &State, service: &Service, task: &Task, f
     if !is_replaceable {
         return false;
     }
-    let files_with_value = state.with_insertions(task, file);
+    let files_with_value = state.file_and_copies_in_templates(task, file);
     files_with_value.iter().any(|file| file.on_change == OnChange::Auto && may_be_stale(state, task, file))
 }
 
@@ -111,7 +111,7 @@ pub(crate) fn replace_at_ms(state: &State, service: &Service, task: &Task, file:
 
 /// Returns whether the task's program uses a version whose rotation was rolled back.
 pub(crate) fn uses_failed_version(state: &State, task: &Task) -> bool {
-    for file in task.files.iter().flat_map(|file| state.with_insertions(task, file)) {
+    for file in task.files.iter().flat_map(|file| state.file_and_copies_in_templates(task, file)) {
         if let VersionInUse::Earlier(key, _) = version_in_use(state, task, &file)
             && let Some(version) = state.version(&key.secret, key.version)
             && version.state == VersionState::Failed

@@ -20,7 +20,7 @@ const SMALL_STEPS: usize = 10_000;
 const SMALL_BYTES: usize = 4 * 1024 * 1024;
 /// The fixed number of bytes that is charged for every value, on top of its content. Without it, a huge list of empty
 /// strings would cost nothing.
-pub const VALUE_BYTES: usize = 32;
+pub const VALUE_OVERHEAD_BYTES: usize = 32;
 /// `--format` runs a template once for each row of a list, and the budget is topped up for each row. This is how many
 /// bytes are added per byte of the row, which is enough to pass the whole row through several functions.
 const BYTES_PER_ROW_BYTE: usize = 16;
@@ -137,5 +137,5 @@ pub(super) fn value_size(value: &Value) -> usize {
         Value::Map(fields) => fields.iter().map(|(name, field)| name.len() + value_size(field)).sum(),
         _ => 0,
     };
-    VALUE_BYTES + content
+    VALUE_OVERHEAD_BYTES + content
 }

@@ -21,7 +21,7 @@ use std::fmt;
 use gotmpl::parse::{DefineNode, ListNode, Parser};
 use gotmpl::{Template, TemplateError, Value};
 
-pub use budget::{Budget, VALUE_BYTES};
+pub use budget::{Budget, VALUE_OVERHEAD_BYTES};
 
 /// The size limit for the source of a template. It is larger than the largest config that a cluster can store.
 pub const SOURCE_BYTES_MAX: usize = 1024 * 1024;
@@ -81,7 +81,7 @@ impl fmt::Write for ChargingWriter<'_> {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         // Charge a minimum for each write. A list is printed in many tiny writes, which take more time than their
         // length suggests.
-        if let Err(error) = self.budget.charge_bytes(text.len().max(VALUE_BYTES)) {
+        if let Err(error) = self.budget.charge_bytes(text.len().max(VALUE_OVERHEAD_BYTES)) {
             self.budget_error = Some(error);
             return Err(fmt::Error);
         }

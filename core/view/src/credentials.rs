@@ -89,7 +89,7 @@ pub fn is_blocked(credential: &Credential) -> bool {
 
 /// Whether this old version's key or account is also the one that the current version uses, and no step has failed. It
 /// has to keep working until the next rotation, so it is not a problem.
-pub fn is_current_again(credential: &Credential) -> bool {
+pub fn is_reused_by_current_version(credential: &Credential) -> bool {
     credential.failure.is_none() && credential.uses.iter().any(|usage| usage.end() == CredentialUseEnd::NextRotation)
 }
 

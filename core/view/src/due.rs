@@ -80,7 +80,7 @@ fn max_age_due_date(secret: &Secret) -> Option<(i64, Renewal)> {
     let too_old_ms = secrets::exceeds_max_age_at_ms(secret)?;
 
     // A schedule that only copies the value from a source does not renew it. A person must change it at the source.
-    let is_copied = sources::follow_settings(secret).is_some_and(|follow| follow.every_ms > 0);
+    let is_copied = sources::external_source_settings(secret).is_some_and(|follow| follow.every_ms > 0);
     if secret.schedule.is_some() && !is_copied {
         return Some((secrets::scheduled_at_ms(secret)?, Renewal::Automatic { every_ms: max_age_ms }));
     }

@@ -13,7 +13,7 @@ pub const ADDRESS_LABEL: &str = "at";
 
 /// The settings for getting the secret's values from an external source, such as a path in Vault. Returns `None` if the
 /// secret does not use a source.
-pub fn follow_settings(secret: &Secret) -> Option<&Follow> {
+pub fn external_source_settings(secret: &Secret) -> Option<&Follow> {
     match secret.schedule.as_ref()?.source.as_ref()? {
         Schedule::Follow(follow) => Some(follow),
         _ => None,
@@ -22,7 +22,7 @@ pub fn follow_settings(secret: &Secret) -> Option<&Follow> {
 
 /// The name of the external source from which the secret gets its values, if it has one.
 pub fn followed_source_name(secret: &Secret) -> Option<&str> {
-    follow_settings(secret)?.from.split(':').next()
+    external_source_settings(secret)?.from.split(':').next()
 }
 
 /// The name of the source to which these credentials belong.

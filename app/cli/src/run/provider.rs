@@ -140,7 +140,7 @@ async fn request_for_local_worker(
     let required = grants::required_secrets(arguments, user, &secret_names)?;
     if arguments.env_prefix.is_none() {
         // Tell the user which secret is meant wherever an option names one by a prefix of its id.
-        session.note_granted(&required.grants).await;
+        session.note_id_prefixes_in_grants(&required.grants).await;
     }
 
     let node_id = temporary_service::local_node_id(session).await?;

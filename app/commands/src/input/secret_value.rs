@@ -17,7 +17,7 @@ use super::password_prompt;
 use crate::arguments::Source;
 use crate::output::Output;
 use crate::secret_value::{
-    Addition, TOO_LONG, additions, certificate_warnings, expiry_note, placeholder_note, validate,
+    Addition, VALUE_SIZE_LIMIT, additions, certificate_warnings, expiry_note, placeholder_note, validate,
 };
 use crate::time;
 
@@ -105,7 +105,7 @@ fn value_with_additions(bytes: Zeroizing<Vec<u8>>, origin: &str) -> Result<(v1::
 /// messages.
 fn read_file(path: &Path, input: &Input) -> Result<(Zeroizing<Vec<u8>>, String), Report> {
     let origin = if path.as_os_str() == "-" { "STDIN".to_owned() } else { display_path(path) };
-    let bytes = input.read(path, TOO_LONG).map_err(|error| read_error(&origin, &error))?;
+    let bytes = input.read(path, VALUE_SIZE_LIMIT).map_err(|error| read_error(&origin, &error))?;
     Ok((bytes, origin))
 }
 

@@ -52,7 +52,7 @@ fn problem_lines(chain: Option<&TaskChain>, link: &Link, advice: &Advice) -> Str
     };
     let status = if link.result == StepResult::Failed { "broken" } else { "not complete yet" };
     let problem = format!("{status} at the {} step{in_task}: {}", link.step.name(), sanitize(&link.text));
-    format!("{problem}\nNext: {}\n", advice.add_options(&sanitize(&link.advice)))
+    format!("{problem}\nNext: {}\n", advice.add_cluster_options(&sanitize(&link.advice)))
 }
 
 /// Builds the JSON of `wardroom why`.
@@ -89,7 +89,7 @@ fn link_json(link: &Link, advice: &Advice) -> Value {
         "holds": link.result.name(),
         "text": link.text,
         "next": link.advice,
-        "command": advice.add_options(&link.command),
+        "command": advice.add_cluster_options(&link.command),
         "since": time::rfc3339(link.since_ms),
     })
 }

@@ -117,7 +117,7 @@ impl Output {
 
     /// Passes a note to the front end. Commands that the note suggests get the options that selected the cluster.
     fn add_note(&self, level: NoteLevel, text: &str) {
-        let text = self.advice.add_options(&sanitize(text));
+        let text = self.advice.add_cluster_options(&sanitize(text));
         self.frontend.note(Note { level, text: with_config_names(&text) });
     }
 

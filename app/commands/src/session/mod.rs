@@ -140,7 +140,7 @@ impl Session {
 
     /// Prints a note with the secret's name for each new grant in which the user named the secret by an id prefix. A
     /// new grant has no `secret_id` yet, and its `secret_name` is what the user typed.
-    pub async fn note_granted(&self, grants: &[v1::Grant]) {
+    pub async fn note_id_prefixes_in_grants(&self, grants: &[v1::Grant]) {
         // Each lookup costs a call, and the managers refuse a service with more grants than this anyway.
         const GRANTS_MAX: usize = 1_000;
         for grant in grants.iter().take(GRANTS_MAX).filter(|grant| grant.secret_id.is_empty()) {

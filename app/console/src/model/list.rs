@@ -15,7 +15,7 @@ use super::geometry::Viewport;
 use super::{Fields, Filter};
 
 /// The key of the summary row that hides a list's older rows. Opening that row shows them.
-pub const OLDER_ROWS_KEY: &str = "(older)";
+pub const FOLDED_ROWS_KEY: &str = "(older)";
 
 const GROUP_PREFIX: &str = "(group)";
 
@@ -108,9 +108,9 @@ pub struct List {
     /// does not have to build them again. Empty until a filter is typed, and incomplete if `has_more` is set.
     pub search_cache: Vec<(String, Fields)>,
     /// The summary of the older rows, if there are any.
-    pub older_rows: Option<Folded>,
+    pub folded_rows: Option<Folded>,
     /// Whether the user has unfolded the older rows.
-    pub shows_older_rows: bool,
+    pub shows_folded_rows: bool,
     /// The collapsible rows, by row key. In the audit log, each has the sequence numbers of the records that it hides.
     /// Other lists use only the keys.
     pub folds: BTreeMap<String, Vec<u64>>,

@@ -41,7 +41,7 @@ pub use filter::{Fields, Filter};
 pub use followed::FollowedChanges;
 use leadership::Leadership;
 use lesson_state::{DemoReset, LessonState};
-pub use list::{Folded, List, OLDER_ROWS_KEY, Sort, SortOrder, group_key, group_name};
+pub use list::{FOLDED_ROWS_KEY, Folded, List, Sort, SortOrder, group_key, group_name};
 pub use lock::{PendingRequest, UnlockScreen};
 use logs::Logs;
 pub use navigation::{AuditView, History, ListId, ScreenId, TABS, Tab};
@@ -99,7 +99,7 @@ pub struct LaggingView {
 /// Tracks the loading of secrets in a large cluster. The first snapshot from the manager leaves secrets out if there
 /// are many, and the console then fetches them page by page.
 #[derive(Debug, Default)]
-pub struct UnreadSecrets {
+pub struct SecretsToLoad {
     /// The Raft index of the snapshot. A page from an earlier index is rejected, because the event stream starts at the
     /// snapshot and would never send the changes in between.
     pub snapshot_index: u64,
@@ -167,7 +167,7 @@ pub struct Model {
     pub cluster: ClusterView,
     pub link: Link,
     pub lagging: Option<Box<LaggingView>>,
-    pub unread_secrets: Option<UnreadSecrets>,
+    pub unread_secrets: Option<SecretsToLoad>,
     pub leadership: Leadership,
     /// The node id of the connected manager.
     pub connected_manager: Option<String>,
@@ -410,7 +410,7 @@ impl Model {
                 // first page arrives. Otherwise rows would appear above the one that the user has selected.
                 self.secrets = SecretOrder::default();
             } else {
-                self.order_secrets();
+                self.sort_all_secrets();
             }
         } else {
             self.refresh_states();
@@ -427,13 +427,13 @@ impl Model {
     ///
     /// Each manager passes on the last status that it has heard from its peers. So if the console was connected to an
     /// isolated leader and reconnects to another manager, it may be sent an older status of that leader.
-    pub fn has_later_status(&self, status: &ManagerStatus) -> bool {
+    pub fn has_newer_manager_status(&self, status: &ManagerStatus) -> bool {
         let Some(existing) = self.cluster.managers.get(&status.node_id) else { return false };
         existing.term == status.term && existing.at_ms > status.at_ms && existing.last_index > status.last_index
     }
 
     /// Sorts all secrets from scratch.
-    pub fn order_secrets(&mut self) {
+    pub fn sort_all_secrets(&mut self) {
         self.secrets = SecretOrder::new(&self.cluster, &self.states, self.now_ms);
     }
 
@@ -444,7 +444,7 @@ impl Model {
         #[cfg(test)]
         count_visits(self.cluster.secrets.len());
         self.states = SecretIndex::build(&self.cluster, self.now_ms);
-        self.order_secrets();
+        self.sort_all_secrets();
         self.cluster_changed = true;
         self.request_rebuild(Rebuild::Rows);
     }

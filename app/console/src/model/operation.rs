@@ -26,7 +26,7 @@ pub struct OperationPage {
     /// The description of the plan that the user reads.
     pub overview: Option<Overview>,
     /// When `overview` last changed.
-    pub planned_ms: i64,
+    pub plan_shown_at_ms: i64,
     /// The background job that is computing a plan, if any. The flag is set if the form has changed since the job
     /// began, which makes its result outdated.
     pub planning: Option<(RequestId, bool)>,
@@ -119,7 +119,7 @@ impl OperationPage {
             plan: None,
             is_plan_outdated: true,
             overview: None,
-            planned_ms: 0,
+            plan_shown_at_ms: 0,
             planning: None,
             failure_output: Vec::new(),
             path_lookup: None,
@@ -149,7 +149,7 @@ impl OperationPage {
             && let Some(page_plan) = &self.plan
         {
             self.overview = Some(page_plan.plan.overview(&self.value_warnings, view, now_ms));
-            self.planned_ms = now_ms;
+            self.plan_shown_at_ms = now_ms;
         }
     }
 

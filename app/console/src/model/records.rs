@@ -22,7 +22,7 @@ pub struct ReadRecords {
     /// first records have gaps in their sequence numbers. The rest are consecutive.
     records: Vec<AuditRecord>,
     /// How many of the first `records` come before the last gap in the sequence numbers.
-    pub earlier_change_count: usize,
+    pub count_before_last_gap: usize,
     /// The sequence number of the first record whose `previous` hash does not match the record before it.
     pub broken_record: Option<u64>,
 }
@@ -37,14 +37,14 @@ impl ReadRecords {
         }
         records.sort_by_key(|record| record.sequence);
 
-        let mut earlier_change_count = 0;
+        let mut count_before_last_gap = 0;
         let mut broken_record = None;
         let successors = records.iter().skip(1).chain(first_of_stream);
         for (index, (record, successor)) in records.iter().zip(successors).enumerate() {
             let has_gap = record.sequence + 1 != successor.sequence;
             if has_gap {
                 // From the distant past, the cluster keeps only the operators' changes. All records so far are those.
-                earlier_change_count = index + 1;
+                count_before_last_gap = index + 1;
                 continue;
             }
             let breaks_hash_chain = successor.previous != record.hash;
@@ -52,7 +52,7 @@ impl ReadRecords {
                 broken_record = Some(successor.sequence);
             }
         }
-        Self { records, earlier_change_count, broken_record }
+        Self { records, count_before_last_gap, broken_record }
     }
 }
 
@@ -84,7 +84,7 @@ impl Model {
     }
 
     /// Returns the audit record for the row with this key. If the row groups several records, returns the oldest.
-    pub fn record_of(&self, key: &str) -> Option<&AuditRecord> {
+    pub fn record_for_row(&self, key: &str) -> Option<&AuditRecord> {
         let sequence = group_name(key).unwrap_or(key).parse().ok()?;
         self.record(sequence)
     }

@@ -35,7 +35,7 @@ pub struct ScreenCache {
     pub audit: AuditIndex,
     /// The number of audit records in each bar of the audit chart, by the start time of the bar.
     pub audit_counts: BTreeMap<i64, AuditCount>,
-    pub audit_step: AuditStep,
+    pub audit_bar_interval: AuditBarInterval,
     /// For the leak screen: who had the leaked value, and the steps that make it useless.
     pub exposure: Option<Exposure>,
     /// The id of the secret that the leak screen reports on. `None` if that secret has been removed.
@@ -50,7 +50,7 @@ pub struct ScreenCache {
     /// For the Backups screen: the revoked values that a backup may still contain.
     pub revoked_values: Vec<RevokedValue>,
     /// The log entry that the Raft screen has selected automatically. `None` once the user has chosen another one.
-    pub followed_entry: Option<u64>,
+    pub auto_selected_log_index: Option<u64>,
 }
 
 /// An index of which services are granted which secrets and configs, for the grant matrix.
@@ -152,7 +152,7 @@ pub struct OwnedSecrets {
 
 /// The time that one bar of the audit chart stands for.
 #[derive(Clone, Copy, Debug, Default)]
-pub enum AuditStep {
+pub enum AuditBarInterval {
     TenSeconds,
     Minute,
     FiveMinutes,
@@ -160,7 +160,7 @@ pub enum AuditStep {
     Hour,
 }
 
-impl AuditStep {
+impl AuditBarInterval {
     /// The number of bars that fit into a narrow chart.
     const BARS: i64 = 24;
 

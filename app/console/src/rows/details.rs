@@ -32,7 +32,7 @@ impl Details {
         Self { technical: without_empty(properties), ..self }
     }
 
-    pub fn has_technical(&self) -> bool {
+    pub fn has_technical_properties(&self) -> bool {
         !self.technical.is_empty()
     }
 

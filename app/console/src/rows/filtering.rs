@@ -4,12 +4,12 @@
 use std::collections::BTreeSet;
 
 use super::{Row, Table, lists};
-use crate::model::{Fields, Folded, List, ListId, Model, OLDER_ROWS_KEY};
+use crate::model::{FOLDED_ROWS_KEY, Fields, Folded, List, ListId, Model};
 
 /// Rebuilds the rows of the list from its filter and sort order. While the user is typing a filter, the search may stop
 /// after `max_rows` matches. At other times, `max_rows` is `usize::MAX`.
 pub fn rebuild_list(model: &Model, id: ListId, mut list: List, max_rows: usize) -> List {
-    list.older_rows = None;
+    list.folded_rows = None;
     list.has_more = false;
     (lists::description(id).set_rows)(model, id, &mut list, max_rows);
     list
@@ -77,22 +77,22 @@ fn search_rows(
 /// Returns the row keys of a list that has no filter.
 ///
 /// Rows of little interest, such as erased files, are marked as foldable. They are replaced by one summary row at the
-/// end, whose content is stored in `list.older_rows`. If the user has expanded that row, they are listed below it.
+/// end, whose content is stored in `list.folded_rows`. If the user has expanded that row, they are listed below it.
 fn fold_rows(model: &Model, table: &Table<'_>, rows: Vec<Row<'_>>, list: &mut List) -> Vec<String> {
     let (foldable, current): (Vec<_>, Vec<_>) =
         rows.into_iter().partition(|row| row.is_foldable && !model.problems_only);
     let mut keys: Vec<String> = current.into_iter().map(|row| row.key.into_owned()).collect();
     if foldable.is_empty() {
-        list.older_rows = None;
+        list.folded_rows = None;
         return keys;
     }
 
-    list.older_rows = Some(match foldable.iter().map(|row| row.at_ms).max() {
+    list.folded_rows = Some(match foldable.iter().map(|row| row.at_ms).max() {
         Some(newest_ms) if table.fold.is_past => Folded { count: foldable.len(), newest_ms },
         _ => Folded::without_time(foldable.len()),
     });
-    keys.push(OLDER_ROWS_KEY.to_owned());
-    if list.shows_older_rows {
+    keys.push(FOLDED_ROWS_KEY.to_owned());
+    if list.shows_folded_rows {
         keys.extend(foldable.into_iter().map(|row| row.key.into_owned()));
     }
     keys

@@ -9,7 +9,7 @@ use super::charts::axis;
 use super::parts::layout::{MARGIN, blank_line_if, content_width, width_from};
 use super::parts::list;
 use crate::model::records::OlderRecords;
-use crate::model::screen_cache::{AuditCount, AuditStep};
+use crate::model::screen_cache::{AuditBarInterval, AuditCount};
 use crate::model::size::WIDEST;
 use crate::model::{AuditView, ListId, Model, ScreenId};
 use crate::rows::lists::monitoring::audit::{self, Search};
@@ -76,7 +76,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 fn hash_chain_status(model: &Model) -> Text {
     // The oldest records may have gaps in their sequence numbers, so they cannot be checked as part of the chain.
     let (older_broken_record, unchained_count) = match &model.older_records {
-        OlderRecords::Read(older) => (older.broken_record, older.earlier_change_count),
+        OlderRecords::Read(older) => (older.broken_record, older.count_before_last_gap),
         _ => (None, 0),
     };
     if let Some(record) = model.broken_record.or(older_broken_record) {
@@ -126,7 +126,7 @@ fn draw_view_selector(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> u16
 /// A bar chart of the number of audit records over time.
 struct Chart {
     /// The time span of one bar.
-    step: AuditStep,
+    step: AuditBarInterval,
     /// Oldest first.
     bars: Vec<Bar>,
     /// The start time of the bar that contains the selected record.
@@ -146,9 +146,9 @@ impl Chart {
     /// Builds a chart of `bar_count` bars that ends now. If the selected record is too old to be in it, the chart
     /// scrolls back in time, a full chart's width at a time, until it contains that record.
     fn new(model: &Model, bar_count: u16) -> Self {
-        let step = model.screen_cache.audit_step;
+        let step = model.screen_cache.audit_bar_interval;
         let bar_count = i64::from(bar_count.max(1));
-        let selected_record = model.selected(ListId::Audit).and_then(|key| model.record_of(key));
+        let selected_record = model.selected(ListId::Audit).and_then(|key| model.record_for_row(key));
         let selected_ms = selected_record.map(|record| step.start_of(record.at_ms));
 
         let mut last_bar_ms = step.start_of(model.now_ms).max(selected_ms.unwrap_or(0));
@@ -204,7 +204,7 @@ impl Chart {
     fn axis_label(&self, at_ms: i64) -> Text {
         if time::start_of_day(at_ms) == at_ms {
             strong(time::day(at_ms))
-        } else if matches!(self.step, AuditStep::TenSeconds) {
+        } else if matches!(self.step, AuditBarInterval::TenSeconds) {
             dim(time::clock(at_ms))
         } else {
             dim(time::hour_and_minute(at_ms))

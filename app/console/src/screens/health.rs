@@ -86,7 +86,7 @@ pub fn draw_passed_checks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     goals.reverse();
     let Some(widest_goal) = goals.iter().map(Text::width).max() else { return };
     if area.height < MIN_HEIGHT_FOR_PASSED_CHECKS
-        || model.list(ListId::Checks).is_some_and(|list| list.shows_older_rows)
+        || model.list(ListId::Checks).is_some_and(|list| list.shows_folded_rows)
     {
         return;
     }

@@ -34,7 +34,7 @@ const MAX_LEGEND_HEIGHT: u16 = 3;
 const MIN_WRAP_WIDTH: usize = 8;
 /// The maximum height of the section with the last output of failed tasks.
 const MAX_FAILURE_OUTPUT_HEIGHT: u16 = 12;
-const TASK_TONES: [Tone; 4] = [Tone::FirstTask, Tone::SecondTask, Tone::ThirdTask, Tone::FourthTask];
+const TASK_TONES: [Tone; 4] = [Tone::FirstSeries, Tone::SecondSeries, Tone::ThirdSeries, Tone::FourthSeries];
 /// The log levels that are highlighted in the output of programs.
 const LOG_LEVELS: [(&str, Tone); 6] = [
     ("FATAL", Tone::Bad),

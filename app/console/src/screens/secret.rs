@@ -175,7 +175,7 @@ fn summary(model: &Model, secret: &Secret) -> Text {
 
     // An old credential that the current version uses too has to keep working, so it is no reason for a warning.
     let mut unretired = credentials::pending_withdrawals(secret);
-    unretired.retain(|credential| !credentials::is_current_again(credential));
+    unretired.retain(|credential| !credentials::is_reused_by_current_version(credential));
     let unretired_versions = secrets::version_names(unretired.iter().map(|credential| credential.version));
     if !unretired_versions.is_empty() {
         summary = warning(format!("{unretired_versions} not retired yet  ")) + summary;

@@ -12,7 +12,7 @@ use crate::effect::Effect;
 use crate::input::{Key, LineInput, char_key};
 use crate::keymap::{self, Action, Offer};
 use crate::model::{
-    Access, AuditView, Level, ListId, Model, OLDER_ROWS_KEY, Overlay, Rebuild, RevealKind, ScreenId, Sort,
+    Access, AuditView, FOLDED_ROWS_KEY, Level, ListId, Model, Overlay, Rebuild, RevealKind, ScreenId, Sort,
 };
 use crate::operations::catalog::edit_config::is_config;
 use crate::operations::{Call, Operation, OperationId};
@@ -353,7 +353,7 @@ fn select_adjacent_day(model: &mut Model, is_later: bool) {
 
 /// Returns the start of the day on which this row's audit record was written, or 0 if the row has no record.
 fn day_of_row(model: &Model, key: &str) -> i64 {
-    match model.record_of(key) {
+    match model.record_for_row(key) {
         Some(record) => start_of_day(record.at_ms),
         None => 0,
     }
@@ -410,8 +410,8 @@ fn close_enclosing_fold(model: &mut Model) {
 fn open_selected_row(model: &mut Model) {
     let list = model.list_mut(model.focused_list());
     let Some(key) = list.selected.clone() else { return };
-    if key == OLDER_ROWS_KEY {
-        list.shows_older_rows = !list.shows_older_rows;
+    if key == FOLDED_ROWS_KEY {
+        list.shows_folded_rows = !list.shows_folded_rows;
         return model.request_rebuild(Rebuild::Rows);
     }
     let is_group_of_records = list.folds.contains_key(&key);
@@ -463,7 +463,7 @@ fn select_next_refused_call(model: &mut Model) {
     let Some(list) = model.list(ListId::Audit) else { return };
     let mut keys_below = list.keys.iter().skip(list.position().unwrap_or(0) + 1);
     let refused_key =
-        keys_below.find(|key| model.record_of(key).is_some_and(|record| record.outcome != Outcome::Ok.as_str()));
+        keys_below.find(|key| model.record_for_row(key).is_some_and(|record| record.outcome != Outcome::Ok.as_str()));
     match refused_key.cloned() {
         Some(key) => model.list_mut(ListId::Audit).select(&key),
         None => model.show_message(Level::Info, "there are no older refused calls"),

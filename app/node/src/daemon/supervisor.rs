@@ -149,8 +149,8 @@ impl Supervisor {
         self.router.remove_manager();
         // After a fatal error, the service manager restarts the daemon. So leave the tasks running then too, for the
         // next run to adopt.
-        let keeps_tasks = outcome.is_err() || self.will_restart.is_cancelled();
-        if keeps_tasks {
+        let may_tasks_stay_on_node = outcome.is_err() || self.will_restart.is_cancelled();
+        if may_tasks_stay_on_node {
             self.stop_agent_for_restart().await;
         } else {
             self.end_tasks().await;

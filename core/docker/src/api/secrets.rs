@@ -16,7 +16,7 @@ use wardroom_keys::SecretBytes;
 use super::request::Filters;
 use super::routes::{ApiResult, find, list_all, ok, parse_body, refuse_short_id_prefix};
 use super::{ApiRequest, ErrorResponse, json_response, response};
-use crate::earlier_values::{DEPLOYED_LABEL, check_replaced, last_deployed_version, restored_version};
+use crate::earlier_values::{DEPLOYED_LABEL, last_deployed_version, reason_to_skip_deployment, restored_version};
 use crate::names::{CONFIG_PREFIX, SECRET_LABEL, display_name};
 use crate::objects::Templating;
 
@@ -159,7 +159,7 @@ async fn deploy(secret: &v1::Secret, value: &[u8], client: &Client) -> Result<()
         // The cluster returns no plan if there is nothing to do, because the value is already the current one.
         None => secret.current,
         // The file is, or may be, unchanged since the last deployment, and the secret has been rotated since.
-        Some(plan) if check_replaced(secret, &plan).is_some() => return Ok(()),
+        Some(plan) if reason_to_skip_deployment(secret, &plan).is_some() => return Ok(()),
         Some(plan) => {
             refuse_earlier_value(secret, &plan)?;
             client.call(conditional_rotation_request(secret, value)).await?.version

@@ -161,7 +161,7 @@ fn check_erasure_confirmation(member: Member<'_>, file_record_id: &str) -> Resul
 /// Checks that the member may read a config. Either the team must own it, or it must be granted to one of the team's
 /// services.
 fn check_config_read(member: Member<'_>, reference: &str) -> Result<(), TeamRuleError> {
-    let config = member.state.for_reading().secret(reference)?;
+    let config = member.state.lookup_by_any_id_prefix().secret(reference)?;
     if config.name.starts_with(CONFIG_PREFIX) && member.can_read(config) {
         return Ok(());
     }
@@ -197,9 +197,9 @@ fn check_new_service(member: Member<'_>, spec: &v1::ServiceSpec) -> Result<(), D
 /// Checks that the team owns the service whose logs are requested. `reference` refers to a service or to a task. A task
 /// can outlive its service, so the service's name is taken from the task's name.
 fn check_logs(member: Member<'_>, reference: &str) -> Result<(), TeamRuleError> {
-    let service_name = match member.state.for_reading().service(reference) {
+    let service_name = match member.state.lookup_by_any_id_prefix().service(reference) {
         Ok(service) => service.spec.name.as_str(),
-        Err(no_such_service) => match member.state.for_reading().task(reference) {
+        Err(no_such_service) => match member.state.lookup_by_any_id_prefix().task(reference) {
             Ok(task) => service_of_task(&task.name),
             Err(_) => return Err(no_such_service.into()),
         },

@@ -300,7 +300,7 @@ pub(crate) async fn catch_up_for_read(context: &Context) -> Result<(), Failure> 
 /// already forwarded is never forwarded again, so it fails at once unless this manager leads.
 async fn find_leader(context: &Context, is_forwarded: bool) -> Result<Option<Peer>, Failure> {
     let mut updates = context.leadership.clone();
-    let election = updates.wait_for(|leadership| is_forwarded || leadership.is_decided(&context.config.node_id));
+    let election = updates.wait_for(|leadership| is_forwarded || leadership.has_usable_leader(&context.config.node_id));
     let leadership = match tokio::time::timeout(ELECTION_TIMEOUT, election).await {
         Ok(Ok(leadership)) => leadership.clone(),
         Ok(Err(_)) | Err(_) => return Err(Failure::NoLeader),

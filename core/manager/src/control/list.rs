@@ -221,11 +221,11 @@ fn resolve_references(state: &State, kind: v1::Kind, references: &[String]) -> R
     let mut ids = BTreeSet::new();
     for reference in references {
         let object = match kind {
-            v1::Kind::Secret => wire::secret_to_proto(state, state.for_reading().secret(reference)?),
-            v1::Kind::Service => wire::service_to_proto(state, state.for_reading().service(reference)?),
-            v1::Kind::Node => wire::node_to_proto(state, state.for_reading().node(reference)?),
-            v1::Kind::Operator => wire::operator_to_proto(state, state.for_reading().operator(reference)?),
-            v1::Kind::Task => wire::task_to_proto(state, state.for_reading().task(reference)?),
+            v1::Kind::Secret => wire::secret_to_proto(state, state.lookup_by_any_id_prefix().secret(reference)?),
+            v1::Kind::Service => wire::service_to_proto(state, state.lookup_by_any_id_prefix().service(reference)?),
+            v1::Kind::Node => wire::node_to_proto(state, state.lookup_by_any_id_prefix().node(reference)?),
+            v1::Kind::Operator => wire::operator_to_proto(state, state.lookup_by_any_id_prefix().operator(reference)?),
+            v1::Kind::Task => wire::task_to_proto(state, state.lookup_by_any_id_prefix().task(reference)?),
             v1::Kind::Rotation => {
                 let Some(rotation) = state.rotations().get(&RotationId::new(reference.as_str())) else {
                     return Err(Refusal::NotFound { noun: Noun::Rotation, reference: reference.clone() }.into());
@@ -261,13 +261,13 @@ impl ListFilter {
         let audit = request.audit.clone().unwrap_or_default();
         let mut filter = Self { service_id: None, secret_id: None, node_id: None, audit };
         if !request.service.is_empty() {
-            filter.service_id = Some(state.for_reading().service(&request.service)?.id.to_string());
+            filter.service_id = Some(state.lookup_by_any_id_prefix().service(&request.service)?.id.to_string());
         }
         if !request.secret.is_empty() {
-            filter.secret_id = Some(state.for_reading().secret(&request.secret)?.id.to_string());
+            filter.secret_id = Some(state.lookup_by_any_id_prefix().secret(&request.secret)?.id.to_string());
         }
         if !request.node.is_empty() {
-            filter.node_id = Some(state.for_reading().node(&request.node)?.id.to_string());
+            filter.node_id = Some(state.lookup_by_any_id_prefix().node(&request.node)?.id.to_string());
         }
         Ok(filter)
     }

@@ -188,7 +188,7 @@ impl Manager {
             }
 
             let mut receiver = context.leadership.clone();
-            let election = receiver.wait_for(|leadership| leadership.is_decided(&context.config.node_id));
+            let election = receiver.wait_for(|leadership| leadership.has_usable_leader(&context.config.node_id));
             match tokio::time::timeout(FIRST_ELECTION_TIMEOUT, election).await {
                 Ok(Ok(_)) => {}
                 Ok(Err(_closed)) => return Err(InitializeError::Stopped(StopReason::ShuttingDown)),

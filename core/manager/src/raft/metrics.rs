@@ -31,7 +31,7 @@ pub struct Leadership {
 impl Leadership {
     /// Whether the election has a result that can be acted on. Either another manager leads, or this manager leads and
     /// is ready to make decisions.
-    pub(crate) fn is_decided(&self, own_node_id: &str) -> bool {
+    pub(crate) fn has_usable_leader(&self, own_node_id: &str) -> bool {
         self.leads_here || self.leader.as_ref().is_some_and(|leader| leader.node_id != own_node_id)
     }
 }

@@ -29,7 +29,7 @@ impl Agenda {
         self.scope.add(state, changes);
         self.usage.apply_changes(state, changes);
         if changes.may_free_capacity() {
-            self.scope.services.extend(self.usage.services_to_move().cloned());
+            self.scope.services.extend(self.usage.services_with_unreachable_tasks().cloned());
         }
 
         // In a stack (a group of services that are deployed together), a new service holds back its replicas for a few

@@ -40,13 +40,13 @@ fn destroy_replaced_versions(state: &State, secret: &Secret) -> Option<Command> 
         if let Some(from) = rotation.from
             && let Some(version) = secret.versions.get(&from)
         {
-            replaced_values.insert(state.value_identity(&secret.id, version));
+            replaced_values.insert(state.fingerprint_ignoring_trim(&secret.id, version));
         }
     }
 
     let mut versions = Vec::new();
     for version in secret.versions.values().filter(|version| version.number < verified_version && version.is_old()) {
-        let is_replaced = replaced_values.contains(&state.value_identity(&secret.id, version));
+        let is_replaced = replaced_values.contains(&state.fingerprint_ignoring_trim(&secret.id, version));
         if is_replaced && state.reason_to_keep(&secret.id, version.number).is_none() {
             versions.push(version.number);
         }

@@ -16,7 +16,7 @@ use wardroom_state::model::secret::{Version, VersionState};
 use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState, UpdateStatus};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
-use crate::placement::is_displaced;
+use crate::placement::must_move_for_new_constraints;
 use crate::reconcile::settled::{has_health_check, needs_monitoring};
 use crate::reconcile::slots::is_failed_version;
 use crate::stale_values::replace_at_ms;
@@ -263,7 +263,7 @@ impl<'a> RolloutQueue<'a> {
     /// changed file requires a restart, or its program has not read a new version in time.
     pub(crate) fn is_outdated(&self, task: &Task) -> bool {
         self.has_older_generation(task)
-            || is_displaced(self.state, self.service, task)
+            || must_move_for_new_constraints(self.state, self.service, task)
             || self.files_without_restart(task) != self.desired_files(task)
             || self.missed_read_deadline(task)
     }
@@ -414,8 +414,9 @@ fn on_change_actions(state: &State, service: &Service, rotation: &Rotation) -> V
     let mut actions = Vec::new();
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == rotation.secret && grant.pinned.is_none()) {
         actions.push(grant.on_change.clone());
-        actions
-            .extend(state.templates_inserting(service, grant).into_iter().map(|template| template.on_change.clone()));
+        actions.extend(
+            state.templates_with_value_of(service, grant).into_iter().map(|template| template.on_change.clone()),
+        );
     }
     actions
 }

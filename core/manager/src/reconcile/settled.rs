@@ -87,7 +87,7 @@ pub(crate) fn needs_monitoring(state: &State, service: &Service, task: &Task, fi
     }
     // A template that includes the value changes with the file, so its `on-change` setting counts too.
     // `Swap` and `Auto` replace the file without restarting or signalling the program at that moment.
-    let copies = state.with_insertions(task, file);
+    let copies = state.file_and_copies_in_templates(task, file);
     copies.iter().any(|copy| !matches!(copy.on_change, OnChange::Swap | OnChange::Auto))
 }
 
@@ -151,7 +151,7 @@ impl RolloutQueue<'_> {
             if may_use_old_value(state, service, task, file) {
                 return None;
             }
-            rotated_files.extend(state.with_insertions(task, file));
+            rotated_files.extend(state.file_and_copies_in_templates(task, file));
         }
 
         // Even if the file was only replaced, without a restart or a signal, wait for the monitoring period after the

@@ -10,7 +10,7 @@ use wardroom_state::model::secret::VersionState;
 use wardroom_state::model::service::{Mode, RestartCondition, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
-use crate::placement::keeps_tasks;
+use crate::placement::may_tasks_stay_on_node;
 use crate::reconcile::rollout_queue::RolloutQueue;
 
 /// The slot number of every task of a global service. The slots of a replicated service are numbered from 1.
@@ -77,7 +77,7 @@ impl<'a> RolloutQueue<'a> {
         for task in self.tasks() {
             let Some(node_id) = &task.node else { continue };
             let is_up = self.state.nodes().get(node_id).is_some_and(|node| node.state != NodeState::Down);
-            if is_up && keeps_tasks(self.state, node_id, self.service) {
+            if is_up && may_tasks_stay_on_node(self.state, node_id, self.service) {
                 slots.entry(node_id).or_default().tasks.push(task);
             }
         }

@@ -9,7 +9,9 @@ use wardroom_state::model::ids::{NodeId, TaskId};
 use wardroom_state::model::service::Mode;
 use wardroom_state::model::task::{Task, TaskState};
 
-use crate::placement::{Usage, awaits_stack_until_ms, is_displaced, keeps_tasks, suitable_nodes};
+use crate::placement::{
+    Usage, awaits_stack_until_ms, may_tasks_stay_on_node, must_move_for_new_constraints, suitable_nodes,
+};
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout_queue::RolloutQueue;
@@ -250,7 +252,7 @@ impl<'a> TaskChanges<'a, '_> {
         }
 
         for (node, tasks) in tasks_by_node {
-            if !keeps_tasks(self.state, node, service) {
+            if !may_tasks_stay_on_node(self.state, node, service) {
                 for task in SlotStatus::new(self.state, tasks).live_tasks {
                     self.stop_task(task, TaskState::Shutdown);
                 }
@@ -263,5 +265,6 @@ impl<'a> TaskChanges<'a, '_> {
 /// satisfies them, the task stays until the rollout moves it.
 fn may_stay_on_node(queue: &RolloutQueue<'_>, task: &Task) -> bool {
     let Some(node) = &task.node else { return true };
-    keeps_tasks(queue.state, node, queue.service) || is_displaced(queue.state, queue.service, task)
+    may_tasks_stay_on_node(queue.state, node, queue.service)
+        || must_move_for_new_constraints(queue.state, queue.service, task)
 }

@@ -11,7 +11,7 @@ use wardroom_state::model::node::Node;
 use wardroom_state::model::service::Mode;
 use wardroom_state::model::task::{Task, TaskState};
 
-use crate::placement::keeps_tasks;
+use crate::placement::may_tasks_stay_on_node;
 use crate::reconcile::decision::TaskChanges;
 use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::reconcile::slots::GLOBAL_SLOT;
@@ -93,8 +93,8 @@ fn should_keep_until_node_returns(state: &State, task: &Task) -> bool {
         Mode::Global => task.slot == GLOBAL_SLOT,
         Mode::Replicated(replicas) => (1..=replicas).contains(&task.slot) && !is_replaced(state, task),
     };
-    let would_keep_running = is_wanted && has_slot && keeps_tasks(state, &node.id, service);
-    state.keeps_unreachable_tasks() && has_started(task) && node_may_return && would_keep_running
+    let would_keep_running = is_wanted && has_slot && may_tasks_stay_on_node(state, &node.id, service);
+    state.may_keep_tasks_on_down_nodes() && has_started(task) && node_may_return && would_keep_running
 }
 
 /// Whether a replacement for `task` has started on a reachable node. A replacement that is only assigned to a node does

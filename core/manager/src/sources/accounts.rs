@@ -12,7 +12,7 @@ use wardroom_state::refusal::Refusal;
 use crate::context::Context;
 use crate::hooks::{SourceOperation, SourceReply};
 use crate::sources::requests::{
-    SourcePath, check_may_change_credentials, current_value, database_path, issues_certificates, issuing_path,
+    SourcePath, check_may_change_credentials, current_value, database_path, issues_certificates, issuing_source_path,
 };
 use crate::sources::{identities, uses, withdrawals};
 use crate::wire;
@@ -205,7 +205,7 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
 fn check_role_is_free(state: &State, from: &str, except: Option<&SecretId>) -> Result<(), Failure> {
     let role = from.split('#').next().unwrap_or_default();
     for secret in state.scheduled_secrets().filter(|secret| Some(&secret.id) != except) {
-        if issuing_path(secret).is_some_and(|path| is_same_role(path, from)) {
+        if issuing_source_path(secret).is_some_and(|path| is_same_role(path, from)) {
             return Err(Failure::precondition(format!(
                 "secret {} already holds the credentials from {role}; grant that secret instead",
                 secret.name
@@ -251,7 +251,7 @@ pub(crate) fn check_may_follow(context: &Context, id: &SecretId, from: &str) -> 
 /// A restored cluster normally changes no credentials until an admin confirms that the original cluster is gone. This
 /// function runs as part of that confirmation, so it skips that check.
 pub(crate) async fn replace_if_refused(context: &Context, secret: &Secret) -> Result<Option<SourceReply>, Failure> {
-    let (Some(from), Some(value)) = (issuing_path(secret), current_value(context, &secret.id)?) else {
+    let (Some(from), Some(value)) = (issuing_source_path(secret), current_value(context, &secret.id)?) else {
         return Ok(None);
     };
     let is_refused =
@@ -272,7 +272,11 @@ pub(crate) async fn replace_if_refused(context: &Context, secret: &Secret) -> Re
 ///
 /// This is for a cluster whose format is too old to track accounts, so the leader does not retry it after a failure.
 /// `completed_action` says what has already happened to the secret, and is the first clause of the error message.
-pub(crate) async fn close_without_record(context: &Context, from: &str, completed_action: &str) -> Result<(), Failure> {
+pub(crate) async fn disable_untracked_accounts(
+    context: &Context,
+    from: &str,
+    completed_action: &str,
+) -> Result<(), Failure> {
     let Some([first, second]) = identities::account_names(context, from) else { return Ok(()) };
     let accounts = [first.as_str(), second.as_str()];
     let closing = withdrawals::close_accounts(context, from, &accounts);
@@ -289,14 +293,14 @@ pub(crate) async fn close_without_record(context: &Context, from: &str, complete
 /// Returns the secret's database role (`SOURCE:ROLE`) if the cluster's format is too old to track its accounts. Returns
 /// `None` for a newer format, or if the secret does not come from a database.
 ///
-/// The leader does not disable untracked accounts, so the caller has to do that with [`close_without_record`].
-pub(crate) fn database_without_records(state: &State, secret: &Secret) -> Option<String> {
+/// The leader does not disable untracked accounts, so the caller has to do that with [`disable_untracked_accounts`].
+pub(crate) fn database_with_untracked_accounts(state: &State, secret: &Secret) -> Option<String> {
     if identities::supports_credential_records(state) { None } else { database_path(state, secret).map(str::to_owned) }
 }
 
 /// Builds the command that makes the leader try again at once to disable the secret's old accounts or keys, where that
 /// has failed before.
-pub(crate) fn retry_command(id: &SecretId) -> Command {
+pub(crate) fn retry_withdrawal_command(id: &SecretId) -> Command {
     Command::Credential(CredentialChange::Retry { secret: id.clone() })
 }
 

@@ -15,7 +15,7 @@ use wardroom_state::model::secret::{Secret, Version};
 
 use crate::context::Context;
 use crate::secret_values;
-use crate::sources::requests::{SourcePath, database_path, issuing_path};
+use crate::sources::requests::{SourcePath, database_path, issuing_source_path};
 
 /// Whether the cluster's format is new enough to record which database account or key each version of a secret is.
 pub(crate) fn supports_credential_records(state: &State) -> bool {
@@ -62,7 +62,7 @@ pub(crate) fn track_new_value(
 /// key that was already revoked at its provider. The commands after it record the new value.
 pub(crate) fn rotation_with_tracking(context: &Context, new: &NewValue<'_>, rotation: Command) -> Vec<Command> {
     let (from, has_hook, has_keys) = context.replica.read(|state| {
-        let from = state.secrets().get(new.secret).and_then(issuing_path).map(str::to_owned);
+        let from = state.secrets().get(new.secret).and_then(issuing_source_path).map(str::to_owned);
         let has_hook = state.retire_hooks().contains_key(new.secret);
         (from, has_hook, has_credentials(state, new.secret, Kind::Key))
     });
@@ -107,7 +107,7 @@ fn link_to_same_value(context: &Context, new: &NewValue<'_>) -> Option<Command> 
         }
         let secret = state.secrets().get(new.secret)?;
         let earlier_version = secret.versions.values().find(|version| variants.contains(&version.fingerprint))?;
-        Some(state.value_identity(new.secret, earlier_version))
+        Some(state.fingerprint_ignoring_trim(new.secret, earlier_version))
     })?;
 
     let [exact_fingerprint, ..] = variants;
@@ -170,7 +170,7 @@ impl UntrackedAccounts {
     /// the current version has its record, or if the secret does not come from a database.
     fn find(state: &State, secret: &Secret) -> Option<Self> {
         let current = untracked_account(state, secret)?.clone();
-        let from = issuing_path(secret)?.to_owned();
+        let from = issuing_source_path(secret)?.to_owned();
         let previous = if has_credentials(state, &secret.id, Kind::Account) {
             None
         } else {

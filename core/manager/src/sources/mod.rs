@@ -41,5 +41,5 @@ pub(crate) mod withdrawals;
 mod withdrawals_tests;
 
 pub(crate) use self::requests::{
-    SourcePath, check_may_change_credentials, current_value, database_path, issuing_path, set_polling_interval,
+    SourcePath, check_may_change_credentials, current_value, database_path, issuing_source_path, set_polling_interval,
 };

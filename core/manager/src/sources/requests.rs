@@ -188,7 +188,7 @@ async fn renew_credentials(context: &Context, source: &str) -> Option<Duration> 
 
 /// Returns the secret's `SOURCE:PATH` if that source creates a new value for each rotation, such as a database account
 /// or a certificate. Such a source is not polled, so it is recognized by a polling interval of 0.
-pub(crate) fn issuing_path(secret: &Secret) -> Option<&str> {
+pub(crate) fn issuing_source_path(secret: &Secret) -> Option<&str> {
     match secret.schedule.as_deref() {
         Some(Schedule::Follow { from, every_ms: 0 }) => Some(from),
         _ => None,
@@ -197,7 +197,7 @@ pub(crate) fn issuing_path(secret: &Secret) -> Option<&str> {
 
 /// The secret's `SOURCE:ROLE`, if its values are accounts that a database issues.
 pub(crate) fn database_path<'a>(state: &State, secret: &'a Secret) -> Option<&'a str> {
-    let from = issuing_path(secret)?;
+    let from = issuing_source_path(secret)?;
     if issues_certificates(state, source_name(from)) { None } else { Some(from) }
 }
 

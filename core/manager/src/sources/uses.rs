@@ -90,9 +90,11 @@ fn most_important_uses(uses: BTreeSet<Use>) -> Vec<Use> {
 /// versions whose withdrawal an operator has given up on.
 fn unmanaged_versions_with_same_value<'a>(state: &State, secret: &'a Secret, key: &CredentialKey) -> Vec<&'a Version> {
     let Some(credential_version) = secret.versions.get(&key.version) else { return Vec::new() };
-    let value = state.value_identity(&secret.id, credential_version);
+    let value = state.fingerprint_ignoring_trim(&secret.id, credential_version);
     let mut unmanaged = Vec::new();
-    for version in secret.versions.values().filter(|version| state.value_identity(&secret.id, version) == value) {
+    for version in
+        secret.versions.values().filter(|version| state.fingerprint_ignoring_trim(&secret.id, version) == value)
+    {
         let credential = state.credential_of(&secret.id, version.number, key.kind);
         if credential.is_none_or(|credential| credential.stage == Stage::WrittenOff) {
             unmanaged.push(version);

@@ -217,7 +217,7 @@ pub(super) async fn wait_briefly_until(context: &Context, condition: impl Fn(&St
 ///
 /// If one is still not withdrawn, this fails with the reason and the next steps. `completed_action` says what has
 /// already happened to the secret, and is the first clause of that error message.
-pub(crate) async fn await_closed(
+pub(crate) async fn wait_until_withdrawn(
     context: &Context,
     id: &SecretId,
     version: Option<u32>,

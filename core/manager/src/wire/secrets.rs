@@ -29,10 +29,11 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
     // matches an earlier one in this way, record the number of the first such version.
     for (version, stored) in proto.versions.iter_mut().zip(secret.versions.values()) {
         // The identity is the fingerprint of the earlier version if there is one, and otherwise the version's own.
-        let identity = state.value_identity(&secret.id, stored);
+        let identity = state.fingerprint_ignoring_trim(&secret.id, stored);
         let matches_earlier_version = identity != stored.fingerprint;
         if matches_earlier_version {
-            let first = secret.versions.values().find(|other| state.value_identity(&secret.id, other) == identity);
+            let first =
+                secret.versions.values().find(|other| state.fingerprint_ignoring_trim(&secret.id, other) == identity);
             version.same_trimmed_as = first.map(|first| first.number).unwrap_or_default();
         }
     }

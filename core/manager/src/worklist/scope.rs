@@ -114,7 +114,7 @@ impl Scope {
     }
 
     fn add_secrets_with_erasing_rotations(&mut self, state: &State) {
-        self.secrets.extend(state.rotations_that_erase().map(|rotation| rotation.secret.clone()));
+        self.secrets.extend(state.rotations_destroying_previous_version().map(|rotation| rotation.secret.clone()));
     }
 
     /// Estimates how many objects a round examines: the services with their tasks, and the secrets.

@@ -10,7 +10,7 @@ use std::collections::BTreeSet;
 use crate::model::audit::{AUDIT_KEPT, AuditArchive, AuditRecord, chain_hash};
 use crate::model::cluster::{Cluster, JoinToken};
 use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState};
-use crate::model::keys::{ClusterKeys, DekOrder, FINISHED_ORDERS_KEPT, FIRST_UNLOCK_KEY, UNFINISHED_ORDERS_MAX};
+use crate::model::keys::{ClusterKeys, DekOrder, FINISHED_ORDERS_KEPT, FIRST_UNLOCK_KEY_EPOCH, UNFINISHED_ORDERS_MAX};
 use crate::model::node::{NO_RAFT_ID, Node, Role};
 use crate::model::secret::{Secret, Version, VersionState};
 use crate::model::service::{Grant, Service};
@@ -399,12 +399,12 @@ fn check_keys(state: &State, violations: &mut Vec<String>) {
 /// Checks that the current unlock key is valid, and that only earlier keys that a manager may need are stored.
 fn check_unlock_keys(state: &State, keys: &ClusterKeys, violations: &mut Vec<String>) {
     if let Some(record) = &keys.unlock_key {
-        let is_valid = record.epoch > FIRST_UNLOCK_KEY && !record.encrypted.is_empty();
+        let is_valid = record.epoch > FIRST_UNLOCK_KEY_EPOCH && !record.encrypted.is_empty();
         ensure!(violations, is_valid, "the unlock key of epoch {} was never made", record.epoch);
     }
-    let oldest_needed = state.oldest_reported_unlock_epoch().unwrap_or(FIRST_UNLOCK_KEY);
+    let oldest_needed = state.oldest_reported_unlock_epoch().unwrap_or(FIRST_UNLOCK_KEY_EPOCH);
     for epoch in keys.earlier_unlock_keys.keys() {
-        let is_earlier = *epoch < keys.unlock_epoch() && *epoch > FIRST_UNLOCK_KEY;
+        let is_earlier = *epoch < keys.unlock_epoch() && *epoch > FIRST_UNLOCK_KEY_EPOCH;
         ensure!(violations, is_earlier, "the unlock key of epoch {epoch} is not an earlier one");
         ensure!(violations, *epoch >= oldest_needed, "no manager needs the unlock key of epoch {epoch} any more");
     }

@@ -13,7 +13,7 @@ use crate::model::ids::{NodeId, SecretId};
 
 /// The epoch (sequence number) of the cluster's first unlock key. Managers store this key unencrypted on their disks,
 /// so they start without asking for it.
-pub const FIRST_UNLOCK_KEY: u32 = 1;
+pub const FIRST_UNLOCK_KEY_EPOCH: u32 = 1;
 /// How many of the newest finished DEK orders are kept.
 pub const FINISHED_ORDERS_KEPT: usize = 16;
 /// The maximum number of DEK orders that may be waiting for a manager. Further orders are refused until the managers
@@ -174,7 +174,7 @@ impl ClusterKeys {
     pub fn unlock_epoch(&self) -> u32 {
         match &self.unlock_key {
             Some(record) => record.epoch,
-            None => FIRST_UNLOCK_KEY,
+            None => FIRST_UNLOCK_KEY_EPOCH,
         }
     }
 
@@ -191,7 +191,7 @@ impl ClusterKeys {
         // An earlier key is kept only if it was confirmed.
         match self.earlier_unlock_keys.last_key_value() {
             Some((epoch, encrypted)) => (*epoch, Some(encrypted)),
-            None => (FIRST_UNLOCK_KEY, None),
+            None => (FIRST_UNLOCK_KEY_EPOCH, None),
         }
     }
 

@@ -63,7 +63,7 @@ impl State {
 
     /// Refuses a key that the secret's retire hook has revoked at its provider, or is about to. Unlike
     /// [`Self::check_value_works`], this compares the fingerprints of trimmed values (see [`Identity::Key`]).
-    pub fn check_key_works(&self, secret: &SecretId, trimmed_fingerprint: [u8; 32]) -> Result<(), Refusal> {
+    pub fn check_key_not_retired(&self, secret: &SecretId, trimmed_fingerprint: [u8; 32]) -> Result<(), Refusal> {
         for (key, credential) in self.credentials_of(secret).rev() {
             if credential.identity == Identity::Key(trimmed_fingerprint) {
                 check_not_withdrawn(key, credential)?;

@@ -57,7 +57,7 @@ impl State {
     ///
     /// This needs format 7. Older managers would refuse to finish a rotation until those tasks had confirmed the new
     /// version, which they cannot do.
-    pub fn keeps_unreachable_tasks(&self) -> bool {
+    pub fn may_keep_tasks_on_down_nodes(&self) -> bool {
         self.supports(Feature::UNREACHABLE_TASKS)
     }
 
@@ -73,7 +73,7 @@ impl State {
         let mut tasks = 0_u32;
         let mut verified = 0_u32;
         for task in self.tasks_of(&service.id).filter(|task| task.is_placed_and_live()) {
-            if self.keeps_unreachable_tasks() && self.is_unreachable(task) {
+            if self.may_keep_tasks_on_down_nodes() && self.is_unreachable(task) {
                 continue;
             }
             tasks = tasks.saturating_add(1);

@@ -35,14 +35,14 @@ impl State {
     }
 
     /// Returns `file` itself, followed by the copies of its value in the task's templates; see [`Self::insertions`].
-    pub fn with_insertions(&self, task: &Task, file: &SecretFile) -> Vec<SecretFile> {
+    pub fn file_and_copies_in_templates(&self, task: &Task, file: &SecretFile) -> Vec<SecretFile> {
         let mut files = self.insertions(task, file);
         files.insert(0, file.clone());
         files
     }
 
     /// Returns the grant of each of the service's templates into which a live task has inserted the value of `input`.
-    pub fn templates_inserting<'a>(&self, service: &'a Service, input: &Grant) -> Vec<&'a Grant> {
+    pub fn templates_with_value_of<'a>(&self, service: &'a Service, input: &Grant) -> Vec<&'a Grant> {
         let templates = service.spec.grants.iter().filter(|grant| self.is_template(&grant.secret));
         templates
             .filter(|template| {

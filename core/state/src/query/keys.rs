@@ -1,7 +1,7 @@
 //! Finds the managers that have not switched to a new DEK or unlock key yet.
 
 use crate::model::ids::NodeId;
-use crate::model::keys::{ClusterKeys, FIRST_UNLOCK_KEY};
+use crate::model::keys::{ClusterKeys, FIRST_UNLOCK_KEY_EPOCH};
 use crate::store::State;
 
 impl State {
@@ -34,7 +34,7 @@ impl State {
     pub fn managers_on_earlier_unlock_key(&self) -> Vec<NodeId> {
         let (epoch, _) = self.keys().confirmed_unlock_key();
         // No key is earlier than the first one, so even a manager that has never reported is up to date.
-        if epoch == FIRST_UNLOCK_KEY {
+        if epoch == FIRST_UNLOCK_KEY_EPOCH {
             return Vec::new();
         }
         self.managers()

@@ -100,7 +100,7 @@ impl<'a> Lookup<'a> {
 
 impl State {
     /// Returns a lookup for objects that will only be displayed. As in Docker, any unique id prefix selects one.
-    pub fn for_reading(&self) -> Lookup<'_> {
+    pub fn lookup_by_any_id_prefix(&self) -> Lookup<'_> {
         Lookup { state: self, min_id_prefix_length: 1 }
     }
 
@@ -210,7 +210,7 @@ mod tests {
         let found = |reference: &str| {
             script
                 .state
-                .for_reading()
+                .lookup_by_any_id_prefix()
                 .secret(reference)
                 .map(|secret| secret.id.to_string())
                 .map_err(|refusal| refusal.to_string())

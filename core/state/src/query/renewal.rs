@@ -61,7 +61,7 @@ impl State {
     /// This does not take into account the hours to which the secret's rotation may be limited.
     pub fn renewal_due_ms(&self, secret: &Secret) -> Option<i64> {
         let max_age_ms = i64::try_from(secret.max_age_ms).ok()?;
-        if max_age_ms == 0 || !secret.schedule.as_deref()?.needs_age() {
+        if max_age_ms == 0 || !secret.schedule.as_deref()?.rotates_by_age() {
             return None;
         }
         let mut due_ms = secret.current_version()?.created_at_ms.saturating_add(max_age_ms);

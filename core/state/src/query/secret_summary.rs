@@ -116,7 +116,7 @@ impl State {
         let secret = self.secrets().get(id)?;
         let current = secret.current_version()?;
         let expires_at_ms = self.value_expiry(id, current.number)?.at_ms;
-        let is_replaced_in_time = secret.schedule.as_deref().is_some_and(Schedule::needs_age)
+        let is_replaced_in_time = secret.schedule.as_deref().is_some_and(Schedule::rotates_by_age)
             && secret.max_age_ms > 0
             && current.created_at_ms.saturating_add_unsigned(secret.max_age_ms) <= expires_at_ms;
         if is_replaced_in_time && now_ms < expires_at_ms { None } else { Some(expires_at_ms) }
@@ -126,7 +126,11 @@ impl State {
     /// may contain removed secrets.
     fn secrets_with_problems(&self) -> BTreeSet<&SecretId> {
         let mut ids: BTreeSet<&SecretId> = self.indexes.secrets.with_problems.iter().collect();
-        ids.extend(self.running_rotations().chain(self.rotations_that_erase()).map(|rotation| &rotation.secret));
+        ids.extend(
+            self.running_rotations()
+                .chain(self.rotations_destroying_previous_version())
+                .map(|rotation| &rotation.secret),
+        );
 
         let pending_erasures = self.file_records().iter().filter(|(_, file_record)| file_record.erasure_pending);
         ids.extend(pending_erasures.map(|(key, _)| &key.secret));

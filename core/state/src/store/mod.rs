@@ -226,7 +226,7 @@ impl State {
 
     /// A fingerprint that is the same for all versions of a secret whose values differ at most in what `--trim`
     /// removes.
-    pub fn value_identity(&self, secret: &SecretId, version: &Version) -> [u8; 32] {
+    pub fn fingerprint_ignoring_trim(&self, secret: &SecretId, version: &Version) -> [u8; 32] {
         if let Some(fingerprints) = self.format8.same_values.get(secret)
             && let Some(earlier_fingerprint) = fingerprints.get(&version.number)
         {
@@ -347,7 +347,7 @@ impl State {
     }
 
     /// The rotations that destroy the previous version once they are done.
-    pub fn rotations_that_erase(&self) -> impl Iterator<Item = &Rotation> {
+    pub fn rotations_destroying_previous_version(&self) -> impl Iterator<Item = &Rotation> {
         self.format4.erase_old.iter().filter_map(|id| self.base.rotations.get(id))
     }
 

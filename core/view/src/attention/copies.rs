@@ -110,7 +110,8 @@ fn fix_command(view: &ClusterView, secret_id: &str, name: &str, copies: &[&FileR
 /// Rendered files and copies in a Docker Swarm were made on purpose, so they are not a problem while the managers still
 /// store the version that they contain.
 fn is_unwanted_and_unconfirmable(view: &ClusterView, copy: &FileRecord) -> bool {
-    let should_exist = copies::is_intentional(copy) && secrets::is_value_stored(view, &copy.secret_id, copy.version);
+    let should_exist =
+        copies::is_rendered_or_synced(copy) && secrets::is_value_stored(view, &copy.secret_id, copy.version);
     !should_exist && !copies::can_confirm_erasure(view, copy)
 }
 

@@ -76,7 +76,7 @@ fn severity(view: &ClusterView, credential: &Credential, now_ms: i64) -> Option<
     let mut rotations = view.rotations.owned_by(&credential.secret_id);
     let should_be_erased = rotations.any(|rotation| rotation.erases_old && rotation.from == credential.version);
     let is_urgent = credential.revoked || should_be_erased;
-    if !is_urgent && credentials::is_current_again(credential) {
+    if !is_urgent && credentials::is_reused_by_current_version(credential) {
         return None;
     }
 

@@ -265,7 +265,7 @@ fn report_schedule_errors(view: &ClusterView, secret_index: &SecretIndex, now_ms
     for secret in secret_index.with_schedule_error.iter().filter_map(|id| view.secrets.get(id)) {
         let name = &secret.name;
         let error_age = time::age(now_ms, secret.schedule_error_at_ms);
-        let what = if sources::follow_settings(secret).is_some() {
+        let what = if sources::external_source_settings(secret).is_some() {
             format!("{name} stays at v{}: its source failed {error_age} ago", secret.current)
         } else {
             format!("{name}: the scheduled rotation failed to start {error_age} ago")

@@ -7,7 +7,7 @@ use wardroom_api::v1::{FileRecord, Rotation, Secret, Service, UpdateState};
 use wardroom_api::{ClusterView, RotationMessage};
 
 use super::{About, Check, Findings, Severity};
-use crate::copies::swarm::{self, SwarmUser};
+use crate::copies::swarm::{self, SwarmServiceUse};
 use crate::{copies, format, grants, rotations, time};
 
 /// How long we keep warning after somebody deployed a Swarm service with an outdated secret version. wardroom corrects
@@ -107,7 +107,7 @@ fn report_revoked_copy(view: &ClusterView, file_record: &FileRecord, now_ms: i64
 }
 
 /// Reports a Swarm service that was recently deployed with an earlier version, which wardroom then had to correct.
-fn report_reverted_service(secret: &Secret, user: &SwarmUser<'_>, now_ms: i64, findings: &mut Findings) {
+fn report_reverted_service(secret: &Secret, user: &SwarmServiceUse<'_>, now_ms: i64, findings: &mut Findings) {
     let reverted_at_ms = user.service.reverted_at_ms;
     if reverted_at_ms <= 0 || now_ms.saturating_sub(reverted_at_ms) >= REVERT_REPORTED_FOR_MS {
         return;
@@ -133,7 +133,7 @@ fn report_stuck_service(
     view: &ClusterView,
     sync_service: &Service,
     secret: &Secret,
-    user: &SwarmUser<'_>,
+    user: &SwarmServiceUse<'_>,
     findings: &mut Findings,
 ) {
     let service = &user.service.name;

@@ -150,7 +150,7 @@ fn unwanted_copies<'a>(view: &'a ClusterView, secret_id: &str, number: u32) -> C
     let mut copies = Copies::find(view, secret_id, number);
     if secrets::is_value_stored(view, secret_id, number) {
         copies.pending.retain(|file| file.erasure_pending);
-        copies.lost.retain(|copy| !super::is_intentional(copy));
+        copies.lost.retain(|copy| !super::is_rendered_or_synced(copy));
     }
     copies
 }

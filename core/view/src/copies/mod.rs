@@ -235,7 +235,7 @@ pub fn is_rendered(file_record: &FileRecord) -> bool {
 
 /// Whether an operator has asked for this copy, by rendering a file or by syncing a Docker Swarm. Such a copy is not a
 /// problem as long as the managers store its value.
-pub fn is_intentional(file_record: &FileRecord) -> bool {
+pub fn is_rendered_or_synced(file_record: &FileRecord) -> bool {
     is_rendered(file_record) || swarm::copy_of(file_record).is_some()
 }
 

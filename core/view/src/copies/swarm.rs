@@ -8,14 +8,14 @@ use crate::format;
 
 /// A service of a Docker Swarm that uses a version of a secret.
 #[derive(Clone, Copy, Debug)]
-pub struct SwarmUser<'a> {
+pub struct SwarmServiceUse<'a> {
     /// The record of the copy, which identifies the secret and the version.
     pub file_record: &'a FileRecord,
     pub copy: &'a SwarmCopy,
     pub service: &'a SwarmService,
 }
 
-impl SwarmUser<'_> {
+impl SwarmServiceUse<'_> {
     /// Describes the service's tasks that have the value, such as `2 tasks on m1, m2`.
     pub fn describe_tasks(&self) -> String {
         match self.service.tasks {
@@ -49,14 +49,14 @@ pub fn is_only_on_unreachable_nodes(copy: &SwarmCopy) -> bool {
 }
 
 /// The Swarm services that use one of these copies. Records that are not about a Docker Swarm are skipped.
-pub fn users<'a>(copies: impl IntoIterator<Item = &'a FileRecord>) -> impl Iterator<Item = SwarmUser<'a>> {
+pub fn users<'a>(copies: impl IntoIterator<Item = &'a FileRecord>) -> impl Iterator<Item = SwarmServiceUse<'a>> {
     let swarm_copies = copies.into_iter().filter_map(|file_record| Some((file_record, copy_of(file_record)?)));
     swarm_copies.flat_map(|(file_record, copy)| {
-        copy.services.iter().map(move |service| SwarmUser { file_record, copy, service })
+        copy.services.iter().map(move |service| SwarmServiceUse { file_record, copy, service })
     })
 }
 
 /// The Swarm services that use any version of the secret, and got it from the sync service named `synced_by`.
-pub fn users_of_secret<'a>(view: &'a ClusterView, secret_id: &str, synced_by: &str) -> Vec<SwarmUser<'a>> {
+pub fn users_of_secret<'a>(view: &'a ClusterView, secret_id: &str, synced_by: &str) -> Vec<SwarmServiceUse<'a>> {
     users(view.unconfirmed_copies.owned_by(secret_id)).filter(|user| user.copy.service == synced_by).collect()
 }

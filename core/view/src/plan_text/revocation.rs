@@ -171,7 +171,7 @@ fn is_about_credential(step: &PlanStep, secret: &Secret) -> bool {
             secret.credentials.iter().any(|credential| credential.accounts.join(" and ") == names)
         }
         StepSubject::RetireHook(name) => secret.retire_hook.as_ref().is_some_and(|hook| hook.name == name),
-        StepSubject::Other(path) => sources::follow_settings(secret).is_some_and(|follow| follow.from == path),
+        StepSubject::Other(path) => sources::external_source_settings(secret).is_some_and(|follow| follow.from == path),
         StepSubject::Version(_) | StepSubject::Service(_) => false,
     }
 }

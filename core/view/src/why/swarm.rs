@@ -8,7 +8,7 @@ use wardroom_api::v1::{FileRecord, Secret, Task};
 use wardroom_api::{CONFIG, ClusterView};
 
 use super::{CheckedGrant, Link, Step, StepResult, TaskChain, Why};
-use crate::copies::swarm::{self, SwarmUser};
+use crate::copies::swarm::{self, SwarmServiceUse};
 use crate::rotations;
 
 /// Checks whether the sync task has put the value of `file` into Docker's store.
@@ -45,7 +45,7 @@ pub(super) fn check_swarm_services(
     secret: &Secret,
     checked: CheckedGrant<'_>,
 ) -> Vec<TaskChain> {
-    let mut users_by_service: BTreeMap<&str, Vec<SwarmUser<'_>>> = BTreeMap::new();
+    let mut users_by_service: BTreeMap<&str, Vec<SwarmServiceUse<'_>>> = BTreeMap::new();
     for user in swarm::users_of_secret(view, &secret.id, synced_by) {
         users_by_service.entry(&user.service.name).or_default().push(user);
     }
@@ -66,7 +66,7 @@ pub(super) fn check_swarm_services(
 
 /// Checks whether the Swarm service `name` has the expected `version`. `users` has one entry for each version that the
 /// service has.
-fn check_swarm_service(name: &str, users: &[SwarmUser<'_>], version: u32, is_rotating: bool) -> Vec<Link> {
+fn check_swarm_service(name: &str, users: &[SwarmServiceUse<'_>], version: u32, is_rotating: bool) -> Vec<Link> {
     let versions: Vec<String> =
         users.iter().map(|user| format!("v{} ({})", user.file_record.version, user.describe_tasks())).collect();
     let text = format!("Swarm service {name} has {}", versions.join(" and "));

@@ -8,7 +8,7 @@ use clap::ValueEnum;
 use serde_json::json;
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
-use wardroom_docker::earlier_values::{Replaced, check_replaced, last_deployed_version, restored_version};
+use wardroom_docker::earlier_values::{Replaced, last_deployed_version, reason_to_skip_deployment, restored_version};
 use wardroom_report::{Exit, Report};
 use wardroom_scan::GitStatus;
 use wardroom_spec::compose::dotenv::{self, DollarMode, Variable};
@@ -23,7 +23,7 @@ use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::check_runnable;
 use crate::output::{Output, Table};
-use crate::secret_value::{TOO_LONG, placeholder_note};
+use crate::secret_value::{VALUE_SIZE_LIMIT, placeholder_note};
 use crate::session::Session;
 
 #[derive(Debug, Args)]
@@ -363,7 +363,7 @@ fn check_names_and_sizes(env: &str, variables: &[Variable], problems: &mut Probl
             );
             problems.refuse(&entry.location, text);
         }
-        if entry.value.as_ref().is_some_and(|value| value.len() >= TOO_LONG) {
+        if entry.value.as_ref().is_some_and(|value| value.len() >= VALUE_SIZE_LIMIT) {
             problems.refuse(&entry.location, "this value is too long: a secret must be smaller than 500 KiB");
         }
     }
@@ -406,7 +406,7 @@ async fn choose_step(
         let step = if is_recorded { ImportStep::Unchanged } else { ImportStep::LabelAsImported(secret.current) };
         return Ok((step, Vec::new()));
     };
-    if let Some(replaced) = check_replaced(secret, &plan) {
+    if let Some(replaced) = reason_to_skip_deployment(secret, &plan) {
         return Ok((ImportStep::KeepNewer(replaced), Vec::new()));
     }
     check_runnable(&plan).map_err(|report| report.with_context(format!("secret {}", secret.name)))?;
@@ -473,9 +473,9 @@ mod tests {
             problems.all_error_lines()
         };
         let long = |bytes| format!("A=1\nB={}\n", "x".repeat(bytes));
-        assert_eq!(refused("prod", &long(TOO_LONG - 1)), [""; 0]);
+        assert_eq!(refused("prod", &long(VALUE_SIZE_LIMIT - 1)), [""; 0]);
         assert_eq!(
-            refused("prod", &long(TOO_LONG)),
+            refused("prod", &long(VALUE_SIZE_LIMIT)),
             ["f:2:1: this value is too long: a secret must be smaller than 500 KiB"]
         );
         for (env, name) in [("prod/x", "A"), ("prod", "A_"), ("prod", &"A".repeat(60))] {

@@ -51,7 +51,7 @@ impl ExposedValue {
 
     /// Describes how the value is rotated, automatically or manually.
     fn rotation_text(&self) -> String {
-        match (self.automatic_replacement(), wardroom_view::sources::follow_settings(&self.secret)) {
+        match (self.automatic_replacement(), wardroom_view::sources::external_source_settings(&self.secret)) {
             (Some(_), Some(follow)) => format!("gets a new value from {}", follow.from),
             (Some(_), None) => "gets a generated value".to_owned(),
             (None, Some(follow)) => format!("manual: change it at {}", follow.from),

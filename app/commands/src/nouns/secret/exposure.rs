@@ -15,7 +15,7 @@ use wardroom_view::backups::BackupWithValue;
 use wardroom_view::exposure::{self, Exposure, Holder, LeakedVersion, Step};
 use wardroom_view::members;
 
-use crate::nouns::secret::requests::{follow_settings, missing_version_error, split_version};
+use crate::nouns::secret::requests::{external_source_settings, missing_version_error, split_version};
 use crate::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use crate::output::{Output, Table};
 use crate::session::Session;
@@ -70,7 +70,7 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
     if session.output.is_json() {
         return session.output.json(&document(&exposure));
     }
-    let has_source = lookup.as_ref().is_ok_and(|secret| follow_settings(secret).is_some());
+    let has_source = lookup.as_ref().is_ok_and(|secret| external_source_settings(secret).is_some());
     print(&exposure, has_source, &session.output)
 }
 
@@ -113,7 +113,7 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
     output.text("\n")?;
     print_steps(exposure, output)?;
     if let Some(step) = exposure.next_step() {
-        output.line(&format!("Next: {}", output.advice.add_options(&step.command)))?;
+        output.line(&format!("Next: {}", output.advice.add_cluster_options(&step.command)))?;
         if step.is_rotation && !has_source {
             output.line("Add the new value to that command: a FILE, - to type or pipe it, or --generate 32.")?;
         }
@@ -221,7 +221,7 @@ pub(super) fn report_backups_and_leak_steps(
 
     // An `every_ms` of 0 means that the source isn't polled. Such a source, like a database, creates a new credential
     // on request.
-    let source_creates_values = follow_settings(secret).is_some_and(|follow| follow.every_ms == 0);
+    let source_creates_values = external_source_settings(secret).is_some_and(|follow| follow.every_ms == 0);
     let has_credentials = !secret.credentials.is_empty() || secret.retire_hook.is_some() || source_creates_values;
     if !has_credentials {
         return Ok(());

@@ -245,7 +245,8 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
     let removes_hook = request.retire_hook.as_deref() == Some("");
     let mut old_keys = credentials::pending_withdrawals(secret);
     // A key whose value has become current again is in use, so the user must not be told to revoke it.
-    old_keys.retain(|credential| credentials::is_key(credential) && !credentials::is_current_again(credential));
+    old_keys
+        .retain(|credential| credentials::is_key(credential) && !credentials::is_reused_by_current_version(credential));
     if removes_hook && let Some(first) = old_keys.first() {
         let hook = &first.hook;
         let versions = version_names(old_keys.iter().map(|key| key.version));

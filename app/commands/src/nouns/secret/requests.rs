@@ -6,7 +6,7 @@ use wardroom_sources::TRIM_SUFFIX;
 use wardroom_spec::duration;
 use wardroom_spec::labels;
 
-pub use wardroom_view::sources::follow_settings;
+pub use wardroom_view::sources::external_source_settings;
 
 use crate::nouns::secret::create::RotationSchedule;
 use crate::nouns::secret::create::SecretCreate;
@@ -128,7 +128,7 @@ pub fn rollback_version(secret: &v1::Secret, requested: Option<u32>) -> Result<u
     if let Some(previous) = wardroom_view::secrets::rollback_target(secret) {
         return Ok(previous.number);
     }
-    let hint = match follow_settings(secret) {
+    let hint = match external_source_settings(secret) {
         Some(_) => "rotate it without a value, to get the next one from its source",
         None => "rotate it with a file that contains the value you want",
     };

@@ -19,7 +19,7 @@ use crate::follow;
 use crate::input::{config_data, secret_value};
 use crate::inspect;
 use crate::nouns::secret;
-use crate::nouns::secret::requests::{follow_settings, rollback_version, rotate_request};
+use crate::nouns::secret::requests::{external_source_settings, rollback_version, rotate_request};
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
@@ -73,7 +73,7 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     secret::check_expiry_supported(arguments.expires, session).await?;
 
     // A secret that is synced from an external source gets its new value from there, unless the user supplies one.
-    let source_path = match follow_settings(&secret) {
+    let source_path = match external_source_settings(&secret) {
         Some(follow) if !provides_value(&arguments.source) => Some(follow.from.clone()),
         _ => None,
     };

@@ -174,7 +174,7 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
     if !options.no_resolve_image {
         image::resolve(run, image::NO_CURRENT_IMAGE, credentials.as_ref(), session).await;
     }
-    session.note_granted(&spec.grants).await;
+    session.note_id_prefixes_in_grants(&spec.grants).await;
     let message =
         v1::CreateServiceRequest { registry_credentials: credentials, spec: Some(spec), ..Default::default() };
     let response = session.call(message).await?;

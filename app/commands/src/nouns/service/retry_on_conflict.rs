@@ -34,7 +34,7 @@ pub async fn update_with_retry(
     let mut service = session.service(reference).await?;
     for _ in 0..ATTEMPTS {
         let spec = edit_spec(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default()))?;
-        session.note_granted(&spec.grants).await;
+        session.note_id_prefixes_in_grants(&spec.grants).await;
         let mut message = v1::UpdateServiceRequest {
             reference: service.id.clone(),
             spec: Some(spec.clone()),

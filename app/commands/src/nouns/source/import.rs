@@ -14,7 +14,7 @@ use wardroom_spec::duration::millis;
 
 use super::{test_on_manager, test_request};
 use crate::batch;
-use crate::nouns::secret::requests::follow_settings;
+use crate::nouns::secret::requests::external_source_settings;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::Table;
@@ -133,7 +133,7 @@ async fn scan_entries(
     session: &Session,
 ) -> Result<FoundValues, Report> {
     let synced_paths: BTreeSet<String> =
-        existing.iter().filter_map(follow_settings).map(|follow| follow.from.clone()).collect();
+        existing.iter().filter_map(external_source_settings).map(|follow| follow.from.clone()).collect();
     let mut found = FoundValues::default();
     for location in locations {
         let entry = match test_on_manager(test_request(location), session).await {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use wardroom_api::v1;
 use wardroom_docker::display_name;
-use wardroom_docker::earlier_values::{Replaced, check_replaced, restored_version};
+use wardroom_docker::earlier_values::{Replaced, reason_to_skip_deployment, restored_version};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::config_name::CONFIG_PREFIX;
 
@@ -55,7 +55,7 @@ pub async fn compare(
     // The managers return no plan if the current version already has this value.
     let Some(plan) = &answer.plan else { return Ok(Comparison::Current) };
 
-    let reason_to_keep = match check_replaced(secret, plan) {
+    let reason_to_keep = match reason_to_skip_deployment(secret, plan) {
         Some(Replaced::Since(version)) => {
             format!("the file still has the value of version {version}, which has since been replaced")
         }

@@ -21,7 +21,7 @@ pub fn needing_attention<'a>(
 }
 
 fn text_with_fix_command(finding: &ClusterFinding, advice: &Advice) -> String {
-    format!("{} ({})", finding.text(), advice.add_options(&finding.command))
+    format!("{} ({})", finding.text(), advice.add_cluster_options(&finding.command))
 }
 
 /// Returns the label and the text of each line that `wardroom status` prints below its summary.
@@ -42,7 +42,8 @@ pub fn lines(view: &ClusterView, findings: &[ClusterFinding], advice: &Advice) -
 
     let muted = findings.iter().filter(|finding| finding.mute.is_some()).count();
     if muted > 0 {
-        let text = format!("{} ({})", format::count(muted, "finding"), advice.add_options("wardroom status --all"));
+        let text =
+            format!("{} ({})", format::count(muted, "finding"), advice.add_cluster_options("wardroom status --all"));
         lines.push(("Muted:", text));
     }
     lines
@@ -96,7 +97,7 @@ fn finding_json(finding: &ClusterFinding, advice: &Advice) -> Value {
         "since": time::rfc3339(finding.since_ms),
         "what": finding.what,
         "why": finding.why,
-        "command": advice.add_options(&finding.command),
+        "command": advice.add_cluster_options(&finding.command),
         "filter": if let About::Secrets(filter) = finding.about { Some(filter) } else { None },
         "mute": finding.mute.as_ref().map(mute_json),
     })

@@ -97,7 +97,7 @@ fn add_object_counts(page: &mut String, view: &ClusterView) {
 /// only lost if all that remains of it is on unreachable nodes of the Swarm.
 fn is_lost(copy: &FileRecord) -> bool {
     copies::swarm::copy_of(copy).is_some_and(copies::swarm::is_only_on_unreachable_nodes)
-        || !copies::is_intentional(copy)
+        || !copies::is_rendered_or_synced(copy)
 }
 
 fn add_findings(page: &mut String, status: &ClusterStatus) {

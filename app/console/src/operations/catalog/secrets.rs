@@ -3,7 +3,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
 use wardroom_api::v1::schedule::Source;
-use wardroom_commands::nouns::secret::requests::follow_settings;
+use wardroom_commands::nouns::secret::requests::external_source_settings;
 use wardroom_view::secrets::next_version;
 use wardroom_view::sources;
 use wardroom_view::{Capabilities, environments};
@@ -202,7 +202,7 @@ fn generated_length(secret: &Secret) -> Option<u32> {
 /// Whether a new value for the secret is easy to get, because it is generated or comes from an external source. A value
 /// that a person has entered is different: wardroom may hold the only copy.
 fn is_replaceable(secret: &Secret) -> bool {
-    follow_settings(secret).is_some() || generated_length(secret).is_some()
+    external_source_settings(secret).is_some() || generated_length(secret).is_some()
 }
 
 /// The default for the "erase the old value" switch on the page that rotates a secret.
@@ -222,7 +222,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, erase_defa
     let mut form = Form::default();
     // The first secret decides the form for all of them. If it follows a source, there is nothing to choose: the form
     // only names the source, and has no fields for a value.
-    let value_fields = if let Some(follow) = follow_settings(secrets.first()) {
+    let value_fields = if let Some(follow) = external_source_settings(secrets.first()) {
         form.add(choice(SOURCE_LABEL, [((), format!("the current value of {}", follow.from))]));
         None
     } else {
@@ -234,7 +234,8 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, erase_defa
     let erase_switches = add_erase_switches(&mut form, view, secrets, value_fields.as_ref(), erase_default);
 
     let hidden_field = value_fields.as_ref().map(|fields| fields.typed);
-    let targets = secrets.iter().map(|secret| (secret.name.clone(), follow_settings(secret).is_some())).collect();
+    let targets =
+        secrets.iter().map(|secret| (secret.name.clone(), external_source_settings(secret).is_some())).collect();
     let page = Page::for_each(form, targets, move |form, (name, follows_source)| {
         let mut line = args(["secret", "rotate", name]);
         if !follows_source && let Some(fields) = &value_fields {

@@ -165,7 +165,7 @@ fn draw_prefix_brackets(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list
         };
         // A row that the user has marked shows a check mark in the margin. Do not draw over it.
         if !list.marked.contains(&list.keys[row]) {
-            canvas.text((area.x, area.y + to_u16(line)), 1, styled(glyph, Tone::FirstTask));
+            canvas.text((area.x, area.y + to_u16(line)), 1, styled(glyph, Tone::FirstSeries));
         }
     }
 }

@@ -13,7 +13,7 @@ use crate::model::size::WIDE;
 use crate::rows::details::Details;
 use crate::rows::lists::secrets::secret::file_dots;
 use crate::rows::lists::secrets::sources::{
-    failure_cause, first_followers, follower_ids, next_sync, path_in_source, source_properties,
+    failure_cause, first_sourced_secrets, next_sync, path_in_source, source_properties, sourced_secret_ids,
 };
 use crate::rows::lists::secrets::versions::history_table;
 use crate::screens::parts::layout::{BLANK_LINE, BORDER, table_height};
@@ -37,7 +37,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
         return;
     };
     // A follower is a secret that gets its values from the source. If there are many, only the first ones are shown.
-    let synced_secrets = first_followers(model, source);
+    let synced_secrets = first_sourced_secrets(model, source);
     let mut note = next_sync(model, source);
     if note.width() > 0 {
         note = dim("next sync ") + note;
@@ -64,7 +64,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
         free_area = draw_time_lines(canvas, free_area, model, &synced_secrets);
     }
 
-    let has_more_secrets = synced_secrets.len() < follower_ids(model, source).len();
+    let has_more_secrets = synced_secrets.len() < sourced_secret_ids(model, source).len();
     let title = if has_more_secrets { "History of these secrets" } else { "History" };
     list::draw_static_filling(canvas, free_area, title, Text::default(), &history_table(model, &synced_secrets));
     if let [only_secret] = synced_secrets.as_slice() {
@@ -141,7 +141,7 @@ fn draw_value_paths(
     let versions = secrets.iter().map(|secret| stored_version(model, secret)).collect();
     let readers = secrets.iter().map(|secret| reading_services(model, secret)).collect();
 
-    let synced_count = follower_ids(model, source).len();
+    let synced_count = sourced_secret_ids(model, source).len();
     let managers_title = if visible_count < synced_count {
         format!("managers {visible_count} of {}", format::number(synced_count))
     } else {

@@ -393,7 +393,8 @@ fn environment_cells(model: &Model, environment: &str, secret: Option<&Secret>, 
         dim("length unknown")
     } else {
         let mask_width = version.size.saturating_mul(MAX_MASK_WIDTH).div_ceil(max_size);
-        let mask = styled(symbol::HIDDEN.repeat(mask_width as usize), Tone::FirstTask).padded(MAX_MASK_WIDTH as usize);
+        let mask =
+            styled(symbol::HIDDEN.repeat(mask_width as usize), Tone::FirstSeries).padded(MAX_MASK_WIDTH as usize);
         mask + plain(format!(" {}", format::size(version.size.into())))
     };
     let set_at = time::clock_or_day(model.now_ms, version.created_at_ms);

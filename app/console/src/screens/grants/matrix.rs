@@ -8,7 +8,7 @@ use wardroom_view::format;
 
 use super::cell::{CellState, active_tasks};
 use super::columns::Columns;
-use crate::model::{List, ListId, Model, OLDER_ROWS_KEY, group_name};
+use crate::model::{FOLDED_ROWS_KEY, List, ListId, Model, group_name};
 use crate::rows::lists::services::grants::{is_default_view, secrets_of_row};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{COLUMN_GAP, MARGIN, content_width, draw_selected_cell};
@@ -133,7 +133,7 @@ impl<'a> Matrix<'a> {
     fn draw_row(&self, canvas: &mut Canvas<'_>, y: u16, row: &Row<'_>) {
         let is_selected = self.is_selected(row);
         // The summary row of the ungranted secrets and the heading of an open group use the whole line for their name.
-        let has_cells = row.key != OLDER_ROWS_KEY && !self.secrets.open_folds.contains(row.key);
+        let has_cells = row.key != FOLDED_ROWS_KEY && !self.secrets.open_folds.contains(row.key);
         let name_width = if has_cells { self.name_width } else { content_width(self.area) };
         let name = row_name(self.model, self.secrets, row.key, name_width.into());
         canvas.text((self.area.x + MARGIN, y), name_width, name);
@@ -176,8 +176,8 @@ impl<'a> Matrix<'a> {
 
         // The ungranted secrets may be collapsed into a row such as `12 not granted`. That row already counts them, so
         // no note is needed.
-        let is_fold_closed = self.secrets.older_rows.is_some() && !self.secrets.shows_older_rows;
-        if is_fold_closed && keys_so_far.iter().any(|key| key == OLDER_ROWS_KEY) {
+        let is_fold_closed = self.secrets.folded_rows.is_some() && !self.secrets.shows_folded_rows;
+        if is_fold_closed && keys_so_far.iter().any(|key| key == FOLDED_ROWS_KEY) {
             return Text::default();
         }
 
@@ -185,7 +185,7 @@ impl<'a> Matrix<'a> {
         let granted_count = services_by_granted_secret.len();
         // The ungranted secrets come last, so those that the user has reached are at the end of `keys_so_far`.
         let ungranted_so_far =
-            keys_so_far.iter().rev().take_while(|key| *key != OLDER_ROWS_KEY && !is_granted(self.model, key));
+            keys_so_far.iter().rev().take_while(|key| *key != FOLDED_ROWS_KEY && !is_granted(self.model, key));
         let remaining_count = self.secrets.total.saturating_sub(granted_count + ungranted_so_far.count());
         if remaining_count == 0 {
             Text::default()
@@ -271,10 +271,10 @@ fn row_name(model: &Model, secrets: &List, key: &str, width: usize) -> Text {
         Tone::Dim
     };
 
-    if key == OLDER_ROWS_KEY
-        && let Some(folded) = secrets.older_rows
+    if key == FOLDED_ROWS_KEY
+        && let Some(folded) = secrets.folded_rows
     {
-        return fold_arrow(secrets.shows_older_rows)
+        return fold_arrow(secrets.shows_folded_rows)
             + styled(format!("{} not granted", format::number(folded.count)), tone);
     }
     if let Some(prefix) = group_name(key)

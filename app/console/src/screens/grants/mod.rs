@@ -18,7 +18,7 @@ use super::parts::layout::{
 };
 use super::parts::{list, tabs};
 use crate::model::size::WIDEST;
-use crate::model::{List, ListId, Model, OLDER_ROWS_KEY, group_name};
+use crate::model::{FOLDED_ROWS_KEY, List, ListId, Model, group_name};
 use crate::rows::lists::secrets::versions::history_table;
 use crate::rows::lists::services::grants::{is_default_view, secrets_of_row, selected_pair};
 use crate::rows::lists::services::service::grants_table;
@@ -92,7 +92,7 @@ fn draw_selected_row(canvas: &mut Canvas<'_>, area: Rect, model: &Model, key: &s
         draw_related(canvas, free_space(canvas, area), model, secret);
     } else if let Some(prefix) = group_name(key) {
         draw_group(canvas, area, model, prefix, &secrets_of_row(model, key));
-    } else if key == OLDER_ROWS_KEY {
+    } else if key == FOLDED_ROWS_KEY {
         let inner = canvas.section(area, "Not granted to any service", Text::default());
         canvas.lines(inner, [dim("enter lists the first of them, and / finds any of them")]);
     }

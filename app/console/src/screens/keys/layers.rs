@@ -393,7 +393,7 @@ fn side_box_lines(disk: &Layer, width: u16) -> Vec<Text> {
         None => vec![dim("its own disk key"), dim(&disk.note)],
     };
     // The nested boxes are not repeated here. Two key symbols in the colours of those boxes stand for them.
-    let inner_keys = styled(symbol::KEY, Tone::SecondTask) + " ".into() + styled(symbol::KEY, Tone::FourthTask);
+    let inner_keys = styled(symbol::KEY, Tone::SecondSeries) + " ".into() + styled(symbol::KEY, Tone::FourthSeries);
     lines.extend([Text::default(), inner_keys + dim(" same layers")]);
     lines
 }
@@ -428,7 +428,7 @@ fn other_version_keys(secret: &Secret, are_stolen: bool, width: u16) -> Text {
         } else if are_stolen {
             bad(format!("{}{name}", symbol::BAD))
         } else {
-            styled(symbol::KEY, Tone::FourthTask) + dim(name)
+            styled(symbol::KEY, Tone::FourthSeries) + dim(name)
         };
 
         let item = if text.width() == 0 { item } else { Text::from("  ") + item };

@@ -197,7 +197,7 @@ fn draw_tree(canvas: &mut Canvas<'_>, area: Rect, model: &Model, scale: Option<S
 fn certificate_branch(model: &Model, key: &str, tree_prefix: &str) -> Option<Branch> {
     let certificate = certificates::find_certificate(model, key)?;
     let name = if certificate.kind == CertificateKind::Root {
-        styled(symbol::KEY, Tone::ThirdTask) + strong(format!(" {}", certificate.name))
+        styled(symbol::KEY, Tone::ThirdSeries) + strong(format!(" {}", certificate.name))
     } else {
         line(tree_prefix) + plain(&certificate.name)
     };

@@ -256,7 +256,7 @@ fn log_bar(position: &LogPosition, manager: &Manager<'_>, width: u16) -> Option<
     let missing_entries = position.last - stored_index;
     let empty_width = missing_entries.saturating_mul(bar_width as u64).div_ceil(position.last);
     let empty_width = usize::try_from(empty_width).unwrap_or(bar_width).min(bar_width);
-    let tone = if manager.unreachable_reason.is_some() { Tone::Dim } else { Tone::FirstTask };
+    let tone = if manager.unreachable_reason.is_some() { Tone::Dim } else { Tone::FirstSeries };
     let bar = styled(symbol::ENTRY.repeat(bar_width - empty_width), tone) + line(symbol::NOTHING.repeat(empty_width));
     Some(dim("log ") + bar + dim(index_label))
 }

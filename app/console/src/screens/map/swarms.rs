@@ -8,7 +8,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::{FileRecord, SwarmCopy, Task};
 use wardroom_spec::config_name::display_name;
-use wardroom_view::copies::swarm::{self, SwarmUser};
+use wardroom_view::copies::swarm::{self, SwarmServiceUse};
 use wardroom_view::format;
 use wardroom_view::order::Natural;
 
@@ -239,11 +239,11 @@ fn rotation_delay_lines(view: &ClusterView, swarm: &SyncedSwarm<'_>, width: usiz
 
 /// Returns the Swarm's services, the most urgent first. Each service is given as a list with one entry for every synced
 /// secret version that it uses, starting with those of the selected secret.
-fn services_by_urgency<'a>(context: &DrawContext<'_>, swarm: &SyncedSwarm<'a>) -> Vec<Vec<SwarmUser<'a>>> {
+fn services_by_urgency<'a>(context: &DrawContext<'_>, swarm: &SyncedSwarm<'a>) -> Vec<Vec<SwarmServiceUse<'a>>> {
     let view = &context.model.cluster;
-    let mut users: Vec<SwarmUser<'a>> =
+    let mut users: Vec<SwarmServiceUse<'a>> =
         swarm::users(swarm.copies.iter().map(|(file_record, _)| *file_record)).collect();
-    users.sort_by_key(|SwarmUser { file_record, service, .. }| {
+    users.sort_by_key(|SwarmServiceUse { file_record, service, .. }| {
         let is_other_secret = !context.is_selected_secret(&file_record.secret_id);
         (Natural(&service.name), is_other_secret, &file_record.secret_name, file_record.version)
     });
@@ -259,17 +259,22 @@ fn services_by_urgency<'a>(context: &DrawContext<'_>, swarm: &SyncedSwarm<'a>) -
     services
 }
 
-fn has_value_in_state(view: &ClusterView, users: &[SwarmUser<'_>], state: FileState) -> bool {
+fn has_value_in_state(view: &ClusterView, users: &[SwarmServiceUse<'_>], state: FileState) -> bool {
     users.iter().any(|user| FileState::in_swarm(view, user.file_record) == state)
 }
 
-fn uses_selected_secret(context: &DrawContext<'_>, user: &SwarmUser<'_>) -> bool {
+fn uses_selected_secret(context: &DrawContext<'_>, user: &SwarmServiceUse<'_>) -> bool {
     context.is_selected_secret(&user.file_record.secret_id)
 }
 
 /// The lines for all services of a Swarm, each of which is given as the list of secret versions that it uses. Each
 /// version gets a line if that fits into `height`. Otherwise there is one line per service.
-fn service_lines(context: &DrawContext<'_>, services: &[Vec<SwarmUser<'_>>], width: usize, height: usize) -> Vec<Line> {
+fn service_lines(
+    context: &DrawContext<'_>,
+    services: &[Vec<SwarmServiceUse<'_>>],
+    width: usize,
+    height: usize,
+) -> Vec<Line> {
     let detailed_height: usize = services.iter().map(|users| 1 + users.len()).sum();
     if services.is_empty() {
         vec![Line { left: dim("not used by any service"), ..Line::default() }]
@@ -281,7 +286,7 @@ fn service_lines(context: &DrawContext<'_>, services: &[Vec<SwarmUser<'_>>], wid
 }
 
 /// The name of a service, dimmed if a secret is selected that it does not use.
-fn service_name(context: &DrawContext<'_>, user: &SwarmUser<'_>) -> Text {
+fn service_name(context: &DrawContext<'_>, user: &SwarmServiceUse<'_>) -> Text {
     let is_bright = context.selected_secret_files.is_none() || uses_selected_secret(context, user);
     if is_bright { plain(&user.service.name) } else { dim(&user.service.name) }
 }
@@ -290,20 +295,20 @@ fn service_name(context: &DrawContext<'_>, user: &SwarmUser<'_>) -> Text {
 ///
 /// `users` only says how many tasks have each version of each secret. A task has one version of a secret, so adding up
 /// a secret's versions counts each task once. The largest of these sums is taken as the number of tasks.
-fn task_count(users: &[SwarmUser<'_>]) -> String {
+fn task_count(users: &[SwarmServiceUse<'_>]) -> String {
     let secrets = users.chunk_by(|a, b| a.file_record.secret_id == b.file_record.secret_id);
     let sums = secrets.map(|versions| versions.iter().map(|user| u64::from(user.service.tasks)).sum::<u64>());
     format::count(sums.max().unwrap_or(0), "task")
 }
 
 /// Returns how many tasks of a Swarm service have one version of a secret, in the short form `×3`.
-fn task_multiplier(user: &SwarmUser<'_>) -> Text {
+fn task_multiplier(user: &SwarmServiceUse<'_>) -> Text {
     plain(format!("{}{}", symbol::TIMES, user.service.tasks))
 }
 
 /// A line with the name of a Swarm service, followed by a line for each secret version that it uses. `users` has one
 /// entry for each of those versions.
-fn detailed_service_lines(context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Vec<Line> {
+fn detailed_service_lines(context: &DrawContext<'_>, users: &[SwarmServiceUse<'_>], width: usize) -> Vec<Line> {
     let view = &context.model.cluster;
     let mut lines = vec![Line { left: service_name(context, &users[0]), right: dim(task_count(users)), tint: None }];
     for user in users {
@@ -329,7 +334,7 @@ fn detailed_service_lines(context: &DrawContext<'_>, users: &[SwarmUser<'_>], wi
 /// Builds a Swarm service's line for a box that has no room to list its secrets. `users` has one entry for each secret
 /// version that the service uses. If one of an unselected secret must be erased, the line warns about that. Otherwise
 /// it shows the versions of the selected secret, or the number of tasks if the service has none of those.
-fn compact_service_line(context: &DrawContext<'_>, users: &[SwarmUser<'_>], width: usize) -> Line {
+fn compact_service_line(context: &DrawContext<'_>, users: &[SwarmServiceUse<'_>], width: usize) -> Line {
     let view = &context.model.cluster;
     let left = service_name(context, &users[0]);
     // The values of the selected secret are sorted to the front.

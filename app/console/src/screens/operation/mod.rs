@@ -193,7 +193,10 @@ fn command_lines(page: &OperationPage, advice: &Advice, width: usize, max_comman
     let hidden_count = commands.len().saturating_sub(max_commands);
     let mut lines = Vec::new();
     for command in commands.take(max_commands) {
-        lines.extend(wrap_command(&advice.add_options(&command), width.saturating_sub(COMMAND_DECORATION_WIDTH)));
+        lines.extend(wrap_command(
+            &advice.add_cluster_options(&command),
+            width.saturating_sub(COMMAND_DECORATION_WIDTH),
+        ));
     }
     if hidden_count > 0 {
         lines.push(dim(format!("  and {hidden_count} more")));

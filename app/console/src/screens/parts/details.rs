@@ -10,7 +10,7 @@ use crate::widgets::{Text, below, dim, to_u16};
 /// Draws the details as a section with a title. Technical properties are left to the page that `d` opens. Returns the
 /// area below the section.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, details: &Details) -> Rect {
-    let note = if details.has_technical() { dim("d shows more") } else { Text::default() };
+    let note = if details.has_technical_properties() { dim("d shows more") } else { Text::default() };
     let inner = canvas.section(area, &details.title, note);
     let lines = details.lines(wrap_width(inner));
     let used_height = to_u16(lines.len()).saturating_add(TITLE_HEIGHT + BLANK_LINE);

@@ -9,7 +9,7 @@ use super::layout::{
 };
 use super::tabs;
 use crate::model::geometry::NO_ROW;
-use crate::model::{Folded, List, ListId, Model, OLDER_ROWS_KEY, Sort, SortOrder};
+use crate::model::{FOLDED_ROWS_KEY, Folded, List, ListId, Model, Sort, SortOrder};
 use crate::rows::details::wrapped;
 use crate::rows::lists;
 use crate::rows::lists::secrets::search;
@@ -225,8 +225,8 @@ fn draw_decorations(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: List
                 if list.marks_of(key).next().is_some() {
                     canvas.text((area.x, y), 1, accent(symbol::MARK));
                 }
-                if key == OLDER_ROWS_KEY
-                    && let Some(folded) = list.older_rows
+                if key == FOLDED_ROWS_KEY
+                    && let Some(folded) = list.folded_rows
                 {
                     canvas.text((area.x + MARGIN, y), content_width(area), dim(fold_text(model, list, table, folded)));
                 }
@@ -362,7 +362,7 @@ fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> S
     let Fold { noun, is_past } = table.fold;
     // If all rows are past events, such as stopped tasks, the list is effectively empty. Start with its message for
     // that case, such as `no running task`.
-    let has_only_past_rows = is_past && list.keys.first().is_some_and(|key| key == OLDER_ROWS_KEY);
+    let has_only_past_rows = is_past && list.keys.first().is_some_and(|key| key == FOLDED_ROWS_KEY);
     let empty_message = if has_only_past_rows { table.empty_message.styled().to_plain_string() } else { String::new() };
     let separator = if has_only_past_rows { "; " } else { "" };
 
@@ -372,7 +372,7 @@ fn fold_text(model: &Model, list: &List, table: &Table<'_>, folded: Folded) -> S
         at_ms if folded.count == 1 => format!(" ({})", time::clock_or_day(model.now_ms, at_ms)),
         at_ms => format!(" (latest {})", time::clock_or_day(model.now_ms, at_ms)),
     };
-    let verb = if list.shows_older_rows { "hides" } else { "shows" };
+    let verb = if list.shows_folded_rows { "hides" } else { "shows" };
     let pronoun = if folded.count == 1 { "it" } else { "them" };
     format!("{empty_message}{separator}{count}{latest}: enter {verb} {pronoun}")
 }

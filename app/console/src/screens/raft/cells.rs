@@ -121,7 +121,7 @@ fn term_heading(term: u64, width: usize) -> String {
 }
 
 fn entry_cell(logs: &Logs<'_>, log: &Log<'_>, index: u64, width: usize) -> Text {
-    slot_cell(logs.slot(log, index), logs.term_of(log, index), width)
+    slot_cell(logs.slot(log, index), logs.term_in_log(log, index), width)
 }
 
 /// Returns the symbol for a log entry, repeated to `width`. `slot` is the entry's state in one manager's log. Committed

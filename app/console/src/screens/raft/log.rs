@@ -97,7 +97,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
     // Show the newest entries, unless the user has selected an entry. The selection that automatically follows the
     // latest change does not count.
     let selected_index = entries::selected_index(model);
-    let user_selection = if selected_index == model.screen_cache.followed_entry { None } else { selected_index };
+    let user_selection =
+        if selected_index == model.screen_cache.auto_selected_log_index { None } else { selected_index };
     let window = fit_window(inner, logs, user_selection.unwrap_or(logs.newest));
     draw_headings(canvas, inner.y, logs, &window);
     if let Some(index) = selected_index {
@@ -244,7 +245,7 @@ fn remarks(model: &Model, logs: &Logs<'_>, log: &Log<'_>) -> Vec<Text> {
 
     let mut remarks = Vec::new();
     if abandoned_count > 0 {
-        let term = logs.term_of(log, last_index).unwrap_or_default();
+        let term = logs.term_in_log(log, last_index).unwrap_or_default();
         remarks.push(bad(format!("{} of term {term} never committed", entry_count(abandoned_count as u64))));
     } else if missing_count >= LAG_WARNING_ENTRIES || (missing_count > 0 && !manager.is_reachable()) {
         remarks.push(warning(format!("{} behind", entry_count(missing_count))));

@@ -119,9 +119,9 @@ fn draw_without_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 fn term_tone(term: Option<u64>) -> Tone {
     match term.map(|term| term % 4) {
         None => Tone::Heading,
-        Some(1) => Tone::FirstTask,
-        Some(2) => Tone::SecondTask,
-        Some(3) => Tone::ThirdTask,
-        Some(_) => Tone::FourthTask,
+        Some(1) => Tone::FirstSeries,
+        Some(2) => Tone::SecondSeries,
+        Some(3) => Tone::ThirdSeries,
+        Some(_) => Tone::FourthSeries,
     }
 }

@@ -56,7 +56,7 @@ fn on_connected(model: &mut Model) {
 fn on_message(model: &mut Model, message: WatchMessage) {
     // Ignore a manager's status that is older than the one we have, which may have come from a status call.
     if let Some(watch_message::Body::Manager(status)) = &message.body
-        && model.has_later_status(status)
+        && model.has_newer_manager_status(status)
     {
         return;
     }
@@ -198,7 +198,7 @@ pub fn on_response(model: &mut Model, request_id: RequestId, response: Result<Re
 fn apply_status(model: &mut Model, status: StatusResponse) {
     model.connected_manager = Some(status.answered_by.clone());
     for manager in status.managers {
-        if model.has_later_status(&manager) {
+        if model.has_newer_manager_status(&manager) {
             continue;
         }
         model.cluster.unreachable_managers.remove(&manager.node_id);

@@ -7,7 +7,7 @@ use wardroom_api::v1::{
 };
 
 use crate::effect::RequestId;
-use crate::model::{Dirty, Model, UnreadSecrets};
+use crate::model::{Dirty, Model, SecretsToLoad};
 use crate::operations::{Call, Response};
 
 /// How many secrets to request at a time. This is kept small because a manager cannot apply Raft entries while it
@@ -23,7 +23,7 @@ pub fn update_loading(model: &mut Model, message: &WatchMessage) {
         Some(watch_message::Body::Snapshot(snapshot)) => {
             if snapshot.left_out.as_ref().is_some_and(|left_out| left_out.all > 0) {
                 model.unread_secrets =
-                    Some(UnreadSecrets { snapshot_index: message.index, ..UnreadSecrets::default() });
+                    Some(SecretsToLoad { snapshot_index: message.index, ..SecretsToLoad::default() });
                 request_next_page(model);
             } else {
                 model.unread_secrets = None;
@@ -85,7 +85,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let added_ids = add_missing_secrets(model, &loading, page.objects);
     // The list of secrets has been left empty since the snapshot. Fill it now that its first rows are known.
     if is_first_page {
-        model.order_secrets();
+        model.sort_all_secrets();
     }
     if is_last_page {
         model.cluster.left_out = SecretsLeftOut::default();
@@ -102,7 +102,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
 
 /// Adds a page's secrets to the view, and returns the ids of those that were added. If the event stream has already
 /// delivered or removed a secret, it is skipped, because the stream keeps it up to date and the page may be older.
-fn add_missing_secrets(model: &mut Model, loading: &UnreadSecrets, secrets: Vec<Object>) -> Vec<String> {
+fn add_missing_secrets(model: &mut Model, loading: &SecretsToLoad, secrets: Vec<Object>) -> Vec<String> {
     let mut added_ids = Vec::new();
     let mut changes = Vec::new();
     for secret in secrets {

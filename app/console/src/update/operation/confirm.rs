@@ -96,7 +96,7 @@ fn refusal_reason(state: &OperationPage, is_read_only: bool, now_ms: i64) -> Opt
             return Some(format!("the name does not match; type {name}, and press enter"));
         }
     }
-    let plan_shown_for_ms = now_ms.saturating_sub(state.planned_ms);
+    let plan_shown_for_ms = now_ms.saturating_sub(state.plan_shown_at_ms);
     if plan_shown_for_ms < READING_MS {
         return Some("read the plan first, then press the key again".to_owned());
     }

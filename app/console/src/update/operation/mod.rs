@@ -209,7 +209,7 @@ fn copy_command_lines(model: &mut Model) {
         return show_warning(model, "there is no single equivalent command");
     }
     // Add the options that select this cluster, such as `--context prod`.
-    let lines = model.options.advice.add_options(&state.page.shell_commands().join("\n"));
+    let lines = model.options.advice.add_cluster_options(&state.page.shell_commands().join("\n"));
     model.show_message(Level::Info, "the command was sent to the terminal's clipboard, if it has one");
     model.effects.push(Effect::Copy(lines));
 }

@@ -12,7 +12,7 @@ use wardroom_keys::{Keyring, MasterKey, UnlockKey};
 use wardroom_manager::issuer::{Issuer, to_certificate_record};
 use wardroom_manager::state::command::{Actor, Command, NewUnlockKey};
 use wardroom_manager::state::model::cluster::Cluster;
-use wardroom_manager::state::model::keys::FIRST_UNLOCK_KEY;
+use wardroom_manager::state::model::keys::FIRST_UNLOCK_KEY_EPOCH;
 use wardroom_manager::state::model::node::{Availability, Node as StateNode};
 use wardroom_manager::state::{State, validate};
 use wardroom_manager::{Manager, Peer};
@@ -305,7 +305,7 @@ fn first_keyring(
     }
     let unlock_key = UnlockKey::generate(random);
     // Unlock keys are numbered by epoch. The first is the key that managers store unencrypted while autolock is off.
-    let epoch = FIRST_UNLOCK_KEY + 1;
+    let epoch = FIRST_UNLOCK_KEY_EPOCH + 1;
     // Unlike `create`, `join` takes the unlock key instead of generating one.
     let mut keyring = Keyring::join(random, cluster_id, node_id, master_key, &unlock_key, epoch, now_ms);
     keyring.set_autolock(true);

@@ -108,7 +108,7 @@ fn find_unlock_key(state: &State, epoch: u32) -> Result<Option<(u32, EncryptedUn
 fn explain_missing_key(epoch: u32, current: u32) -> String {
     if epoch > current {
         format!("the newest key has epoch {current}")
-    } else if epoch == wardroom_state::model::keys::FIRST_UNLOCK_KEY {
+    } else if epoch == wardroom_state::model::keys::FIRST_UNLOCK_KEY_EPOCH {
         "the first key is stored on the managers' disks and is not needed to unlock them".to_owned()
     } else {
         format!("no manager needs it any more, or it was never confirmed; the newest key has epoch {current}")

@@ -4,7 +4,7 @@ use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
 use wardroom_state::model::cluster::Cluster;
-use wardroom_state::model::keys::{FIRST_UNLOCK_KEY, ManagerKeys};
+use wardroom_state::model::keys::{FIRST_UNLOCK_KEY_EPOCH, ManagerKeys};
 use wardroom_state::model::node::{Node, NodeState};
 use wardroom_state::refusal::Refusal;
 
@@ -315,7 +315,7 @@ impl<'a> Managers<'a> {
             let epoch = match self.reported_keys(node) {
                 Some(keys) if keys.needs_unlock_key => keys.kek_epoch,
                 // A manager that has never reported its keys is assumed to use the newest confirmed unlock key.
-                None if confirmed_epoch > FIRST_UNLOCK_KEY => confirmed_epoch,
+                None if confirmed_epoch > FIRST_UNLOCK_KEY_EPOCH => confirmed_epoch,
                 // This manager starts without an unlock key.
                 Some(_) | None => continue,
             };

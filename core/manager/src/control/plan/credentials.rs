@@ -10,7 +10,7 @@ use wardroom_state::model::service::{Executor, OnChange};
 use wardroom_state::model::task::Task;
 
 use super::Plan;
-use crate::sources::{database_path, identities, issuing_path, uses};
+use crate::sources::{database_path, identities, issuing_source_path, uses};
 use crate::wire;
 
 /// Adds the warnings about database accounts and keys to a rotation's plan: what delays the withdrawal of the current
@@ -106,7 +106,7 @@ pub(super) fn add_revocation_steps(plan: &mut Plan, state: &State, secret: &Secr
         ""
     };
 
-    match (database_path(state, secret), issuing_path(secret)) {
+    match (database_path(state, secret), issuing_source_path(secret)) {
         (Some(from), _) if version.is_none() => {
             let detail = format!("both database accounts are disabled and their sessions ended{restore_condition}");
             plan.add_step(PlanAction::Cut, from, detail);

@@ -15,7 +15,7 @@ use crate::control::plan::{
     Health, Plan, WorkersWithValue, counted, credentials, hostnames, live_tasks, nodes_of, secret_fingerprint_inputs,
     services, swarms, unconfirmed_copies,
 };
-use crate::sources::{database_path, issuing_path};
+use crate::sources::{database_path, issuing_source_path};
 use crate::wire::error::Failure;
 
 /// Plans the rotation of a secret. `fingerprint` is that of the new value, if the value is already known. With
@@ -87,7 +87,7 @@ fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secre
         if grant.pinned.is_some() {
             continue;
         }
-        for template in state.templates_inserting(service, grant) {
+        for template in state.templates_with_value_of(service, grant) {
             // A template's file is rewritten when a value in it changes, even if the grant of the template is pinned.
             // So describe it as unpinned.
             add_grant_step(plan, state, service, &Grant { pinned: None, ..template.clone() });
@@ -316,7 +316,7 @@ fn add_service_revocation(
     }
 
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
-        for template in state.templates_inserting(service, grant) {
+        for template in state.templates_with_value_of(service, grant) {
             let subject = format!("template {} of {}", template.target, service.spec.name);
             plan.add_step(PlanAction::Cut, subject, "its file is erased too, and no new task starts without the value");
         }
@@ -344,7 +344,7 @@ pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option
     let has_pending_withdrawal =
         state.old_credentials(&secret.id).any(|(key, _)| version.is_none_or(|number| number == key.version));
     // A source may have created accounts that are not on record. Only revoking the whole secret disables those.
-    let may_have_accounts = version.is_none() && issuing_path(secret).is_some();
+    let may_have_accounts = version.is_none() && issuing_source_path(secret).is_some();
     (has_pending_withdrawal || may_have_accounts)
         && already_revoked_refusal(state, secret, version, &versions).is_some()
 }
@@ -352,12 +352,12 @@ pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option
 /// Warns if other versions still store the value of the revoked version `number`, as they do after a rollback.
 fn warn_about_same_value(plan: &mut Plan, state: &State, secret: &Secret, number: u32) {
     let Some(revoked) = secret.versions.get(&number) else { return };
-    let identity = state.value_identity(&secret.id, revoked);
+    let identity = state.fingerprint_ignoring_trim(&secret.id, revoked);
     let others: Vec<String> = secret
         .versions
         .values()
         .filter(|other| other.number != number && other.encrypted.is_some())
-        .filter(|other| state.value_identity(&secret.id, other) == identity)
+        .filter(|other| state.fingerprint_ignoring_trim(&secret.id, other) == identity)
         .map(|other| format!("v{}", other.number))
         .collect();
     if !others.is_empty() {

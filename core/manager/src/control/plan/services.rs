@@ -182,7 +182,7 @@ impl<'a> SpecUpdate<'a> {
             if grant.on_change == OnChange::Auto {
                 auto_targets.push(grant.target.clone());
             }
-            for template in self.state.templates_inserting(self.service, grant) {
+            for template in self.state.templates_with_value_of(self.service, grant) {
                 if template.on_change == OnChange::Auto {
                     auto_targets.push(target_of_value_in_template(template, grant));
                 }
@@ -299,7 +299,7 @@ impl<'a> SpecUpdate<'a> {
     fn add_template_warnings(&self, plan: &mut Plan) {
         let Self { state, service, new_spec, .. } = *self;
         for input in service.spec.grants.iter().filter(|grant| !has_target(new_spec, &grant.target)) {
-            for template in state.templates_inserting(service, input) {
+            for template in state.templates_with_value_of(service, input) {
                 if has_target(new_spec, &template.target) {
                     let text = format!(
                         "template {} inserts {}: its file is erased too, and no new task can start",

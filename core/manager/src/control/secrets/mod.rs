@@ -42,7 +42,7 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     wire::limits::check_labels(&request.labels)?;
     let template = wire::requested_template(&request.template_driver)?;
     let schedule = checked_schedule(&call, request.schedule.take())?;
-    if request.max_age_ms == 0 && schedule.as_ref().is_some_and(Schedule::needs_age) {
+    if request.max_age_ms == 0 && schedule.as_ref().is_some_and(Schedule::rotates_by_age) {
         return Err(Refusal::ScheduleWithoutAge.into());
     }
     rotations::check_retire_hook(&call, &request.retire_hook)?;
@@ -175,7 +175,7 @@ impl StoredVersion {
 /// and are recognized by the prefix of their name.
 pub(crate) fn read_config(call: &Call, request: &v1::ReadConfigRequest) -> Result<v1::ReadConfigResponse, Failure> {
     let stored = call.replica.read(|state| {
-        let secret = state.for_reading().secret(&request.reference)?;
+        let secret = state.lookup_by_any_id_prefix().secret(&request.reference)?;
         if !secret.name.starts_with(validate::CONFIG_PREFIX) {
             return Err(call.deny(format!(
                 "Permission denied: {} is a secret; only tasks with a grant can read its value",

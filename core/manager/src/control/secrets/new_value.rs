@@ -33,7 +33,7 @@ pub(super) fn plan_checks(
     let fingerprints = fingerprint_variants(context, id, new_value);
     let [exact_fingerprint, ..] = fingerprints;
     let may_be_revoked = context.replica.read(|state| {
-        state.check_key_works(id, trimmed_fingerprint)?;
+        state.check_key_not_retired(id, trimmed_fingerprint)?;
         let secret = state.find_secret(id.as_str())?;
         state.check_value_works(secret, exact_fingerprint)?;
         may_be_retired(state, secret, &fingerprints)

@@ -23,7 +23,7 @@ struct RevokedSecret {
     /// includes this text, so that the user knows which part succeeded.
     success_note: String,
     /// The source path of the secret's database, if this request has to disable the accounts itself instead of leaving
-    /// that to the leader. See [`accounts::database_without_records`].
+    /// that to the leader. See [`accounts::database_with_untracked_accounts`].
     untracked_database: Option<String>,
     /// Whether the value is already revoked, so that the call only retries the withdrawal of its credentials.
     is_retry: bool,
@@ -48,7 +48,7 @@ impl RevokedSecret {
             version_index: secret.version_index,
             success_note: format!("{}{version_suffix} is revoked", secret.name),
             untracked_database: if version.is_none() {
-                accounts::database_without_records(state, secret)
+                accounts::database_with_untracked_accounts(state, secret)
             } else {
                 None
             },
@@ -82,7 +82,7 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
         commands.push(Command::RevokeSecret { secret: secret.clone(), version, expected });
     }
     if is_retry && call.replica.read(identities::supports_credential_records) {
-        commands.push(accounts::retry_command(&secret));
+        commands.push(accounts::retry_withdrawal_command(&secret));
     }
     if request.plan_only {
         call.check_commands_on_copy(&plan, commands)?;
@@ -93,9 +93,9 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
     let dek_order = if request.shred { dek_rotation_started_by(&call, index) } else { 0 };
     // The leader disables the accounts, unless the state's format is too old to record them.
     if let Some(from) = untracked_database {
-        accounts::close_without_record(&call, &from, &success_note).await?;
+        accounts::disable_untracked_accounts(&call, &from, &success_note).await?;
     } else if !request.follows_credentials {
-        withdrawals::await_closed(&call, &secret, version, &success_note).await?;
+        withdrawals::wait_until_withdrawn(&call, &secret, version, &success_note).await?;
     }
     Ok(v1::RevokeSecretResponse { plan: Some(plan.proto), index, order: dek_order })
 }
@@ -109,7 +109,7 @@ struct RemovedSecret {
     /// The path of the source that creates the secret's accounts or certificates, if there is one.
     source_path: Option<String>,
     /// The source path of the secret's database, if this request has to disable the accounts itself instead of leaving
-    /// that to the leader. See [`accounts::database_without_records`].
+    /// that to the leader. See [`accounts::database_with_untracked_accounts`].
     untracked_database: Option<String>,
 }
 
@@ -122,8 +122,8 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
         Ok::<_, Failure>(RemovedSecret {
             id: secret.id.clone(),
             success_note: format!("{} is removed", secret.name),
-            source_path: sources::issuing_path(secret).map(str::to_owned),
-            untracked_database: accounts::database_without_records(state, secret),
+            source_path: sources::issuing_source_path(secret).map(str::to_owned),
+            untracked_database: accounts::database_with_untracked_accounts(state, secret),
         })
     })?;
     if let Some(from) = &source_path {
@@ -139,8 +139,8 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
     let all_versions = None;
     // The leader disables the accounts, unless the state's format is too old to record them.
     match untracked_database {
-        Some(from) => accounts::close_without_record(&call, &from, &success_note).await?,
-        None => withdrawals::await_closed(&call, &secret, all_versions, &success_note).await?,
+        Some(from) => accounts::disable_untracked_accounts(&call, &from, &success_note).await?,
+        None => withdrawals::wait_until_withdrawn(&call, &secret, all_versions, &success_note).await?,
     }
     Ok(v1::RemoveSecretResponse { id: secret.to_string(), index })
 }

@@ -118,7 +118,7 @@ pub(super) fn check_hours(call: &Call, hours: &str, schedule: Option<&Schedule>)
     }
     check_text("the hours", hours)?;
     Hours::parse(hours).map_err(|error| Failure::invalid(error.to_string()))?;
-    if !schedule.is_some_and(Schedule::needs_age) {
+    if !schedule.is_some_and(Schedule::rotates_by_age) {
         return Err(Failure::invalid(
             "--rotate-hours limits only rotations by --max-age, and this secret has none; add --rotate-generate, \
              --rotate-hook, or --from with a database or a CA",

@@ -84,7 +84,7 @@ fn update_commands(
     request: &v1::UpdateSecretRequest,
     new_schedule: Option<&Schedule>,
 ) -> Result<Vec<Command>, Failure> {
-    if new_schedule.is_some_and(Schedule::needs_age) && request.max_age_ms.unwrap_or(secret.max_age_ms) == 0 {
+    if new_schedule.is_some_and(Schedule::rotates_by_age) && request.max_age_ms.unwrap_or(secret.max_age_ms) == 0 {
         return Err(Refusal::ScheduleWithoutAge.into());
     }
     let mut commands = Vec::new();

@@ -150,9 +150,9 @@ impl LogSelection {
         let mut services = BTreeSet::new();
         let mut tasks = BTreeSet::new();
         for reference in references {
-            if let Ok(service) = state.for_reading().service(reference) {
+            if let Ok(service) = state.lookup_by_any_id_prefix().service(reference) {
                 services.insert(service.id.clone());
-            } else if let Ok(task) = state.for_reading().task(reference) {
+            } else if let Ok(task) = state.lookup_by_any_id_prefix().task(reference) {
                 tasks.insert(task.id.clone());
             } else {
                 return Err(Failure::not_found(format!(

@@ -45,7 +45,7 @@ pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &Creden
         CredentialChange::NoteSameValue { secret, version: id, fingerprint } => {
             version::note_same_value(transaction, secret, id, *fingerprint)?;
         }
-        CredentialChange::CheckNotRetired { secret, key } => transaction.state.check_key_works(secret, *key)?,
+        CredentialChange::CheckNotRetired { secret, key } => transaction.state.check_key_not_retired(secret, *key)?,
         CredentialChange::Wait { key, uses } => record_uses(transaction, key, uses)?,
         CredentialChange::Begin { key } => begin_withdrawal(transaction, key)?,
         CredentialChange::End { key, result } => end_withdrawal(transaction, key, result)?,

@@ -348,7 +348,7 @@ fn duration_or_none(ms: u64) -> String {
 /// Checks that the schedule is valid, and that the secret has a maximum age if the schedule rotates by age.
 fn check_schedule(schedule: &Schedule, max_age_ms: u64) -> Result<(), Refusal> {
     validate::schedule(schedule)?;
-    if max_age_ms == 0 && schedule.needs_age() {
+    if max_age_ms == 0 && schedule.rotates_by_age() {
         return Err(Refusal::ScheduleWithoutAge);
     }
     Ok(())

@@ -93,7 +93,7 @@ pub enum Schedule {
 impl Schedule {
     /// Whether this schedule depends on the secret's maximum age to decide when to create the next value. Only a
     /// schedule that polls a source does not.
-    pub fn needs_age(&self) -> bool {
+    pub fn rotates_by_age(&self) -> bool {
         !matches!(self, Self::Follow { every_ms: 1.., .. })
     }
 

@@ -217,7 +217,7 @@ fn memory_cell(model: &Model, node: &Node, max_files: usize) -> Cell {
     } else if members::is_node_unreachable(&model.cluster, node) {
         dim(bar + &count)
     } else {
-        styled(bar, Tone::FirstTask) + plain(count)
+        styled(bar, Tone::FirstSeries) + plain(count)
     };
     text.by_number(files.total())
 }

@@ -134,7 +134,7 @@ fn state_known_since_ms(model: &Model, node: &Node) -> i64 {
 /// Returns the time since which the console has every audit record. Of the time before, it has only some records.
 fn complete_records_since_ms(model: &Model) -> i64 {
     let records_with_gaps =
-        if let OlderRecords::Read(read) = &model.older_records { read.earlier_change_count } else { 0 };
+        if let OlderRecords::Read(read) = &model.older_records { read.count_before_last_gap } else { 0 };
     match model.records().nth(records_with_gaps) {
         Some(record) => record.at_ms,
         None => model.now_ms,

@@ -10,7 +10,7 @@ use wardroom_view::history::{self, index};
 use wardroom_view::{format, time};
 
 use crate::input::{Code, char_key, key};
-use crate::model::screen_cache::{AuditStep, ScreenCache};
+use crate::model::screen_cache::{AuditBarInterval, ScreenCache};
 use crate::model::size::WIDE;
 use crate::model::{AuditView, Fields, Filter, List, ListId, Model, ScreenId, Tab, group_key};
 use crate::rows::binding::{Action, Binding};
@@ -68,9 +68,10 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 /// cache. Only records of the chosen view (changes, everything or refused) are counted.
 fn count_records_per_bar(model: &Model, screen_cache: &mut ScreenCache) {
     let oldest_ms = model.records().next().map(|oldest| oldest.at_ms).unwrap_or_default();
-    screen_cache.audit_step = AuditStep::for_history(model.now_ms.saturating_sub(oldest_ms));
+    screen_cache.audit_bar_interval = AuditBarInterval::for_history(model.now_ms.saturating_sub(oldest_ms));
     for record in model.records().filter(|record| is_in_view(model, record)) {
-        let count = screen_cache.audit_counts.entry(screen_cache.audit_step.start_of(record.at_ms)).or_default();
+        let count =
+            screen_cache.audit_counts.entry(screen_cache.audit_bar_interval.start_of(record.at_ms)).or_default();
         count.records += 1;
         count.has_problem |= !has_succeeded(record);
     }
@@ -264,7 +265,7 @@ pub fn table(model: &Model) -> Table<'_> {
     let columns = [Column::untitled(), Column::untitled(), Column::untitled(), Column::untitled().optional(1)];
     let shows_refusals = *model.screen() == ScreenId::Audit(AuditView::Refused);
     Table::new(columns, Vec::new, |key| row_cells(model, key))
-        .grouped(|key| Some(time::day_name(model.now_ms, model.record_of(key)?.at_ms)))
+        .grouped(|key| Some(time::day_name(model.now_ms, model.record_for_row(key)?.at_ms)))
         .with_empty_message(if shows_refusals { "no call was refused" } else { "no audit records" })
 }
 
@@ -274,7 +275,7 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
     let group = sequences_in_group(model, key);
     let record = match group {
         Some([newest, ..]) => model.record(*newest)?,
-        _ => model.record_of(key)?,
+        _ => model.record_for_row(key)?,
     };
     let time = dim(time::clock(record.at_ms));
     let who = plain(history::actor_name(&model.cluster, &record.actor));
@@ -327,7 +328,7 @@ fn is_remote(record: &AuditRecord) -> bool {
 }
 
 pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
-    row.record = model.record_of(row.key);
+    row.record = model.record_for_row(row.key);
 }
 
 pub fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {

@@ -297,5 +297,5 @@ fn fold_name(model: &Model, fold: &PrefixFold) -> Text {
         Some((_, outer_fold)) => split_name(&fold.text, outer_fold),
         None => (String::new(), fold.text.as_str()),
     };
-    indent(fold.depth) + arrow + styled(outer_prefix + suffix, Tone::FirstTask) + dim("*")
+    indent(fold.depth) + arrow + styled(outer_prefix + suffix, Tone::FirstSeries) + dim("*")
 }

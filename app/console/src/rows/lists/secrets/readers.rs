@@ -2,7 +2,7 @@
 
 use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::{FileRecordState, Grant, Reading, Secret, SecretFile, Service, Task};
-use wardroom_view::copies::swarm::{self, SwarmUser};
+use wardroom_view::copies::swarm::{self, SwarmServiceUse};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, rotations, secrets, time};
 
@@ -59,7 +59,7 @@ pub struct Reader<'a> {
     pub service: &'a Service,
     pub grant: &'a Grant,
     pub task: Option<&'a Task>,
-    pub in_swarm: Option<SwarmUser<'a>>,
+    pub in_swarm: Option<SwarmServiceUse<'a>>,
 }
 
 impl Reader<'_> {
@@ -313,7 +313,7 @@ fn task_name(model: &Model, task: &Task, omits_service: bool) -> Text {
 }
 
 /// Returns the name, the location and the version of a service in a synced Docker Swarm.
-pub fn swarm_cells(model: &Model, user: &SwarmUser<'_>) -> [Text; 3] {
+pub fn swarm_cells(model: &Model, user: &SwarmServiceUse<'_>) -> [Text; 3] {
     let name = plain(&user.service.name) + dim(format!(" {}{}", symbol::TIMES, user.service.tasks));
     let state = FileState::in_swarm(&model.cluster, user.file_record);
     let version = plain(format!("v{} ", user.file_record.version)) + state.symbol();

@@ -248,7 +248,7 @@ pub fn name_text(model: &Model, secret: &Secret, fold: Option<&PrefixFold>) -> T
     match own_team(model) {
         Some(team) if owns(&team.patterns, &secret.name) => strong(prefix + suffix),
         Some(_) => dim(prefix + suffix),
-        None => styled(prefix, Tone::FirstTask) + plain(suffix),
+        None => styled(prefix, Tone::FirstSeries) + plain(suffix),
     }
 }
 

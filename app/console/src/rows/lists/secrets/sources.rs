@@ -82,7 +82,7 @@ fn keep_minimum(minimum: &mut Option<i64>, value: i64) {
 }
 
 /// Returns the ids of the secrets that get their values from this source.
-pub fn follower_ids<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
+pub fn sourced_secret_ids<'a>(model: &'a Model, source: &Source<'_>) -> &'a [String] {
     match model.screen_cache.secrets_by_source.get(&source.name().to_lowercase()) {
         Some(sourced_secrets) => &sourced_secrets.ids,
         None => &[],
@@ -154,7 +154,7 @@ fn table(model: &Model) -> Table<'_> {
         })
         .with(Column::new("STATE"), |source| state_text(model, source))
         .with(Column::new("SECRETS").right_aligned(), |source| {
-            let count = follower_ids(model, source).len();
+            let count = sourced_secret_ids(model, source).len();
             plain(format::number(count)).by_number(count)
         })
         .with(Column::new("EXPIRES").optional(2), |source| match source.credentials_expire_at_ms() {
@@ -214,14 +214,14 @@ fn fetched_new_value(check: &SourceCheck, sourced_secrets: &[&Secret]) -> bool {
 
 /// Returns the path of the secret's value in its source, or an empty string if the secret follows no source.
 pub fn path_in_source(secret: &Secret) -> &str {
-    let Some(follow) = sources::follow_settings(secret) else { return "" };
+    let Some(follow) = sources::external_source_settings(secret) else { return "" };
     let (_source_name, path) = follow.from.split_once(':').unwrap_or_default();
     path
 }
 
 /// Returns the first `SECRETS_LISTED_MAX` secrets that get their values from the source, sorted by name.
-pub fn first_followers<'a>(model: &'a Model, source: &Source<'_>) -> Vec<&'a Secret> {
-    let ids = follower_ids(model, source).iter().take(SECRETS_LISTED_MAX);
+pub fn first_sourced_secrets<'a>(model: &'a Model, source: &Source<'_>) -> Vec<&'a Secret> {
+    let ids = sourced_secret_ids(model, source).iter().take(SECRETS_LISTED_MAX);
     ids.filter_map(|id| model.cluster.secrets.get(id)).collect()
 }
 
@@ -282,8 +282,8 @@ fn next_to_expire(model: &Model, sourced_secrets: &[&Secret]) -> Text {
 }
 
 fn details(model: &Model, source: &Source<'_>) -> Details {
-    let secret_count = follower_ids(model, source).len();
-    let listed_secrets = first_followers(model, source);
+    let secret_count = sourced_secret_ids(model, source).len();
+    let listed_secrets = first_sourced_secrets(model, source);
     let mut secret_lines: Vec<Text> = listed_secrets.iter().map(|secret| route_line(model, secret)).collect();
     if secret_count == 0 {
         secret_lines.push(dim("none yet: press i to import secrets, or choose this source for a new secret"));

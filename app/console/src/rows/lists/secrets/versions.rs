@@ -418,7 +418,7 @@ pub fn history_table<'a>(model: &'a Model, secrets: &[&Secret]) -> Table<'a> {
     } else {
         "no recent audit records; press h for older ones"
     };
-    Table::new(columns, move || history_rows(model, &names), move |key| model.record_of(key).map(&cells))
+    Table::new(columns, move || history_rows(model, &names), move |key| model.record_for_row(key).map(&cells))
         .with_empty_message(empty_message)
 }
 

@@ -4,7 +4,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, Service, Task};
 use wardroom_spec::config_name::display_name;
-use wardroom_view::copies::swarm::{self, SwarmUser};
+use wardroom_view::copies::swarm::{self, SwarmServiceUse};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, members};
 
@@ -18,7 +18,7 @@ pub fn version_text(view: &ClusterView, copy: &FileRecord) -> Text {
 
 /// Returns the note beside a Swarm service's value: that it should be erased, why the service has no newer one, or
 /// just that it is not verified.
-pub fn caveat(view: &ClusterView, user: &SwarmUser<'_>) -> Text {
+pub fn caveat(view: &ClusterView, user: &SwarmServiceUse<'_>) -> Text {
     match FileState::in_swarm(view, user.file_record) {
         FileState::MustBeErased if !user.service.problem.is_empty() => bad(&user.service.problem),
         FileState::MustBeErased if user.copy.revoked => bad("revoked"),
@@ -63,8 +63,8 @@ pub fn columns() -> [Column; 5] {
 
 /// Builds a row for each combination of a Swarm service and a secret value that it uses. Values that must still be
 /// erased or replaced come first.
-pub fn rows<'a>(view: &ClusterView, users: impl Iterator<Item = SwarmUser<'a>>) -> Vec<Vec<Text>> {
-    let mut users: Vec<SwarmUser<'_>> = users.collect();
+pub fn rows<'a>(view: &ClusterView, users: impl Iterator<Item = SwarmServiceUse<'a>>) -> Vec<Vec<Text>> {
+    let mut users: Vec<SwarmServiceUse<'_>> = users.collect();
     users.sort_by_cached_key(|user| {
         let state = FileState::in_swarm(view, user.file_record);
         // Docker confirms no copies, so `Unverified` is the normal state.
@@ -75,7 +75,7 @@ pub fn rows<'a>(view: &ClusterView, users: impl Iterator<Item = SwarmUser<'a>>) 
 }
 
 /// Builds the row for a Docker Swarm service that uses a synced secret.
-fn user_cells(view: &ClusterView, user: &SwarmUser<'_>) -> Vec<Text> {
+fn user_cells(view: &ClusterView, user: &SwarmServiceUse<'_>) -> Vec<Text> {
     vec![
         plain(&user.service.name),
         plain(display_name(&user.file_record.secret_name)),

@@ -184,7 +184,7 @@ pub fn all(model: &Model) -> Vec<Layer> {
     if !Capabilities::of(&model.cluster).reports_disk_keys {
         let purpose = "each manager's key encrypts its log";
         let note = "not reported by Docker".to_owned();
-        layers.push(Layer { note, ..Layer::new(LayerKind::SwarmDisks, "Disk keys", Tone::FirstTask, purpose) });
+        layers.push(Layer { note, ..Layer::new(LayerKind::SwarmDisks, "Disk keys", Tone::FirstSeries, purpose) });
         return layers;
     }
     layers.extend(keys::of_managers(&model.cluster).iter().map(|manager| disk_key(model, manager)));
@@ -202,7 +202,7 @@ fn unlock_key(model: &Model) -> Layer {
         note: unlock_key_note(model, &protection),
         alert: unlock_key_warning(view, &protection).map(Alert::Warning),
         is_broken: protection.has_readable_disk(),
-        ..Layer::new(LayerKind::Unlock, "Unlock key", Tone::ThirdTask, purpose)
+        ..Layer::new(LayerKind::Unlock, "Unlock key", Tone::ThirdSeries, purpose)
     }
 }
 
@@ -243,7 +243,7 @@ fn disk_key(model: &Model, manager: &ManagerKeyInfo<'_>) -> Layer {
         bytes: encrypted_bytes(manager),
         alert: disk_alert(model, manager),
         is_broken: manager.is_unreachable,
-        ..Layer::new(kind, format!("Disk key of {hostname}"), Tone::FirstTask, "encrypts log and snapshots")
+        ..Layer::new(kind, format!("Disk key of {hostname}"), Tone::FirstSeries, "encrypts log and snapshots")
     }
 }
 
@@ -303,7 +303,7 @@ fn master_key(model: &Model) -> Layer {
     Layer {
         note,
         alert: master_alert(&model.cluster),
-        ..Layer::new(LayerKind::Master, "Master key", Tone::SecondTask, purpose)
+        ..Layer::new(LayerKind::Master, "Master key", Tone::SecondSeries, purpose)
     }
 }
 
@@ -319,7 +319,7 @@ fn master_alert(view: &ClusterView) -> Option<Alert> {
 /// Builds the layer for the key of the secret's current version.
 fn version_key(secret: Option<&Secret>) -> Layer {
     let kind = LayerKind::Version;
-    let tone = Tone::FourthTask;
+    let tone = Tone::FourthSeries;
     let Some(secret) = secret else { return Layer::new(kind, "Version key", tone, "encrypts one value") };
     let Some(version) = secret.current_version() else {
         return Layer { is_broken: true, ..Layer::new(kind, "Version key", tone, "no version is current") };

@@ -33,13 +33,13 @@ pub static CHANGES: Description = Description {
 /// `screen_cache` is being built to replace `model.screen_cache`. `set_rows` selects the entry that is stored in it.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let newest = newest_change(model);
-    let previously_followed = model.screen_cache.followed_entry;
+    let previously_followed = model.screen_cache.auto_selected_log_index;
     let is_following = match selected_index(model) {
         Some(index) => index == newest || Some(index) == previously_followed,
         None => true,
     };
     if is_following {
-        screen_cache.followed_entry = Some(newest);
+        screen_cache.auto_selected_log_index = Some(newest);
     }
 }
 
@@ -63,7 +63,7 @@ fn newest_change(model: &Model) -> u64 {
 /// Sets the rows, and selects the entry that [`gather`] has chosen to follow.
 fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     filtering::set_rows(model, id, list, max_rows);
-    if let Some(index) = model.screen_cache.followed_entry {
+    if let Some(index) = model.screen_cache.auto_selected_log_index {
         list.select(&index.to_string());
     }
 }

@@ -98,7 +98,7 @@ impl<'a> Logs<'a> {
     }
 
     /// Returns the term of an entry in one manager's log.
-    pub fn term_of(&self, log: &Log<'_>, index: u64) -> Option<u64> {
+    pub fn term_in_log(&self, log: &Log<'_>, index: u64) -> Option<u64> {
         if index <= log.matched_index { self.term(index) } else { reported_term(log.manager.status?, index) }
     }
 
@@ -115,7 +115,7 @@ impl<'a> Logs<'a> {
             return Slot::Committed;
         }
 
-        let term = self.term_of(log, index);
+        let term = self.term_in_log(log, index);
         let matches_leader = index <= log.matched_index || (term.is_some() && term == self.term(index));
         if matches_leader && index <= self.committed {
             Slot::Committed

@@ -14,7 +14,9 @@ use wardroom_view::{Capabilities, format, secrets};
 
 use crate::input::{Code, char_key, key};
 use crate::model::screen_cache::{GrantIndex, ScreenCache};
-use crate::model::{Fields, Filter, Folded, List, ListId, Model, OLDER_ROWS_KEY, ScreenId, Tab, group_key, group_name};
+use crate::model::{
+    FOLDED_ROWS_KEY, Fields, Filter, Folded, List, ListId, Model, ScreenId, Tab, group_key, group_name,
+};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, Properties};
@@ -287,7 +289,7 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
 /// Returns the row keys of the secrets that no service may read, up to `UNGRANTED_MAX` of them.
 ///
 /// If the granted secrets are shown in groups, the ungranted ones are collapsed behind one summary row, whose content
-/// is stored in `list.older_rows`. The selected secret is always listed, and so is any secret whose grant the user
+/// is stored in `list.folded_rows`. The selected secret is always listed, and so is any secret whose grant the user
 /// has toggled but not applied yet (`model.staged`).
 fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
@@ -296,12 +298,12 @@ fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let has_fold = ungranted_count > 0 && !index.groups.is_empty();
     let mut keys = Vec::new();
     if has_fold {
-        list.older_rows = Some(Folded::without_time(ungranted_count));
-        keys.push(OLDER_ROWS_KEY.to_owned());
+        list.folded_rows = Some(Folded::without_time(ungranted_count));
+        keys.push(FOLDED_ROWS_KEY.to_owned());
     }
 
     let mut ids: BTreeSet<&String> = BTreeSet::new();
-    if !has_fold || list.shows_older_rows {
+    if !has_fold || list.shows_folded_rows {
         ids.extend(model.secrets.ids.iter().filter(|id| !index.services.contains_key(*id)).take(UNGRANTED_MAX));
     }
     let always_listed = model.staged.keys().map(|pair| &pair.secret_id).chain(&list.selected);
