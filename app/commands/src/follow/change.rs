@@ -50,7 +50,7 @@ pub async fn wait(
         // The audit records don't affect progress, so they are only read for the final verdict.
         let inputs = VerdictInputs { view, records: Ok(&[]), now_ms: time::now_ms(), has_stalled: false };
         let Verdict { state, text, notes } = Verdict::of(change, index, &inputs);
-        let State::UnderWay { patience: stall_timeout } = state else {
+        let State::UnderWay { stall_timeout } = state else {
             return Observation::Done(Box::new(view.clone()));
         };
         // A task that keeps failing makes the counts in the progress text go back and forth. That must not reset the

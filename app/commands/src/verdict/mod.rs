@@ -56,7 +56,7 @@ pub struct Verdict {
 pub enum State {
     UnderWay {
         /// How long the verdict's text may stay the same before the change counts as stalled.
-        patience: Duration,
+        stall_timeout: Duration,
     },
     /// The change isn't making progress. The error says why, and the change continues once that cause is gone.
     Stalled(Report),
@@ -97,7 +97,7 @@ impl Verdict {
     }
 
     fn under_way(text: impl Into<String>, stall_timeout: Duration) -> Self {
-        Self { state: State::UnderWay { patience: stall_timeout }, text: text.into(), notes: Vec::new() }
+        Self { state: State::UnderWay { stall_timeout }, text: text.into(), notes: Vec::new() }
     }
 
     pub fn done(text: impl Into<String>) -> Self {
@@ -137,7 +137,7 @@ impl Verdict {
         let mut is_any_stalled = false;
         for part in parts {
             match part.state {
-                State::UnderWay { patience: timeout } => {
+                State::UnderWay { stall_timeout: timeout } => {
                     clauses.push(part.text);
                     longest_timeout = longest_timeout.max(Some(timeout));
                 }

@@ -116,8 +116,8 @@ fn a_pinned_version_holds_up_its_erasure() {
     let mut view = rotated();
     view.services.get_mut("s").unwrap().spec.as_mut().unwrap().grants[0].pinned = 1;
     let change = rotate(&mut view, RotationPhase::Done, |rotation| rotation.erases_old = true);
-    let State::UnderWay { patience } = judged(&change, &view, false).state else { panic!("v1 is still stored") };
-    assert!(patience < DEFAULT_STALL_TIMEOUT);
+    let State::UnderWay { stall_timeout } = judged(&change, &view, false).state else { panic!("v1 is still stored") };
+    assert!(stall_timeout < DEFAULT_STALL_TIMEOUT);
     let text = judged(&change, &view, true).text;
     assert!(text.ends_with("v1 is not erased yet: the old value is kept until web no longer pins it"), "{text}");
 }
@@ -150,7 +150,7 @@ fn tasks_that_have_the_new_file_but_may_be_replaced_are_counted_as_monitored() {
 fn a_paused_rotation_stalls_at_once_and_says_how_to_continue() {
     let mut view = rotated();
     let change = rotate(&mut view, RotationPhase::Verifying, |rotation| rotation.paused = true);
-    assert!(matches!(judged(&change, &view, false).state, State::UnderWay { patience: Duration::ZERO }));
+    assert!(matches!(judged(&change, &view, false).state, State::UnderWay { stall_timeout: Duration::ZERO }));
     let error = judged(&change, &view, true).into_result().unwrap_err();
     assert_eq!(error.message, "the rotation of db to version 2 is paused: 1 of 4 tasks updated, 0 stable");
     let hint = error.hint.unwrap();

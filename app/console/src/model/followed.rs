@@ -139,7 +139,7 @@ impl FollowedChange {
         let Some((index, change)) = &self.awaited_change else { return };
         let mut verdict = Verdict::of(change, *index, inputs);
 
-        if let State::UnderWay { patience: stall_timeout } = verdict.state {
+        if let State::UnderWay { stall_timeout } = verdict.state {
             if verdict.text != self.progress_text {
                 self.progress_text.clone_from(&verdict.text);
                 self.progressed_at_ms = inputs.now_ms;
