@@ -48,7 +48,7 @@ pub use labels::{LabelTable, Labeled, MODES, label_of_number, number_of_label};
 pub use method::{ChangeAnswer, Method, Outcome, Plaintext, RpcRequest};
 pub use methods::{RequestRef, Rpc};
 pub use net::{BoxStream, Duplex, Listener, Net, TcpNet, hostname};
-pub use objects::{ClusterObject, Insertion};
+pub use objects::{ClusterObject, Insertion, RaftRole};
 pub use view::{ClusterView, Grouped};
 pub use wardroom_records::audit;
 pub use wardroom_records::finding::{FormerAccess, Severity};

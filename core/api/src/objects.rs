@@ -4,8 +4,8 @@ use wardroom_records::node::NodeMessage;
 use wardroom_records::task::TaskActivity;
 
 use crate::v1::{
-    Executor, FileRecord, Kind, Node, NodeState, Object, ObjectKey, RunSpec, Secret, ServiceSpec, Task, Version,
-    VersionState, object,
+    Executor, FileRecord, Kind, ManagerStatus, Node, NodeState, Object, ObjectKey, RunSpec, Secret, ServiceSpec, Task,
+    Version, VersionState, object,
 };
 
 impl Object {
@@ -124,6 +124,29 @@ impl Node {
     /// Whether the node has left the cluster by itself, so that it is not expected back.
     pub fn has_left(&self) -> bool {
         self.state() == NodeState::Down && NodeMessage::parse(&self.message) == Some(NodeMessage::Left)
+    }
+}
+
+/// The part that a manager plays in Raft.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RaftRole {
+    Leader,
+    Follower,
+    Candidate,
+    /// Receives the log, but has no vote.
+    Learner,
+}
+
+impl ManagerStatus {
+    /// Parses `role`. Returns `None` if the manager has stopped, or reports no role that this client knows.
+    pub fn raft_role(&self) -> Option<RaftRole> {
+        match self.role.as_str() {
+            "leader" => Some(RaftRole::Leader),
+            "follower" => Some(RaftRole::Follower),
+            "candidate" => Some(RaftRole::Candidate),
+            "learner" => Some(RaftRole::Learner),
+            _ => None,
+        }
     }
 }
 

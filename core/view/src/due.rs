@@ -29,6 +29,8 @@ pub struct DueItem {
     /// The command that renews the item immediately. Empty if there is none.
     pub command: String,
     pub about: About,
+    /// The operator or runner whose certificate or token expires. `None` for all other items.
+    pub operator_id: Option<String>,
 }
 
 /// How an item of the calendar is renewed.
@@ -164,6 +166,7 @@ fn secret_item(secret: &Secret, at_ms: i64, renewal: Renewal) -> DueItem {
         short_description: None,
         command: format!("wardroom secret rotate {}", secret.name),
         about: About::Secret(secret.id.clone()),
+        operator_id: None,
     }
 }
 
@@ -203,6 +206,7 @@ fn operator_expiry(operator: &Operator) -> Option<DueItem> {
         short_description: None,
         command: format!("wardroom operator renew {}", operator.name),
         about: About::Operators,
+        operator_id: Some(operator.id.clone()),
     })
 }
 
@@ -218,6 +222,7 @@ fn source_credentials_expiry(source: &Source<'_>) -> Option<DueItem> {
         short_description: None,
         command: source.replace_credentials_command(),
         about: About::Sources,
+        operator_id: None,
     })
 }
 
@@ -236,6 +241,7 @@ fn join_token_expiry(view: &ClusterView, role: Role) -> Option<DueItem> {
         short_description: None,
         command: format!("wardroom swarm join-token --rotate {role_name}"),
         about: About::Keys,
+        operator_id: None,
     })
 }
 
@@ -258,6 +264,7 @@ pub fn next_backup(view: &ClusterView) -> Option<DueItem> {
         short_description: None,
         command: "wardroom backup create".to_owned(),
         about: About::Backups,
+        operator_id: None,
     })
 }
 
@@ -275,6 +282,7 @@ fn root_certificate_expiry(view: &ClusterView) -> Option<DueItem> {
         short_description: None,
         command: "wardroom swarm ca --rotate".to_owned(),
         about: About::Keys,
+        operator_id: None,
     })
 }
 
@@ -295,6 +303,7 @@ fn node_certificates_expiry(view: &ClusterView) -> Option<DueItem> {
         short_description: Some("each node renews its certificate"),
         command: String::new(),
         about: About::Keys,
+        operator_id: None,
     })
 }
 

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{Election, ManagerStatus, Node, Role};
+use wardroom_api::{ClusterView, RaftRole};
 
 use crate::order::natural_order;
 
@@ -40,7 +40,7 @@ impl Manager<'_> {
     pub fn is_leader(&self) -> bool {
         self.has_quorum
             && self.unreachable_reason.is_none()
-            && self.status.is_some_and(|status| status.role == "leader")
+            && self.status.is_some_and(|status| status.raft_role() == Some(RaftRole::Leader))
     }
 }
 
@@ -102,7 +102,7 @@ pub fn is_learner(view: &ClusterView, node: &Node) -> bool {
     if let Some(status) = view.managers.get(&node.id) {
         // A manager that has not contacted the cluster yet reports the role "learner" with term 0. That does not make
         // it a real learner.
-        return status.role == "learner" && status.term > 0;
+        return status.raft_role() == Some(RaftRole::Learner) && status.term > 0;
     }
     if view.unreachable_managers.contains_key(&node.id) {
         return false;

@@ -1,7 +1,7 @@
 //! Answers questions about nodes, operators and join tokens, such as a node's role and whether it is reachable.
 
 use wardroom_api::v1::{JoinTokenInfo, Node, NodeState, Operator, OperatorRole, Role, Task, TaskState};
-use wardroom_api::{ClusterView, Labeled};
+use wardroom_api::{ClusterView, Labeled, RaftRole};
 
 use crate::managers;
 
@@ -54,14 +54,14 @@ pub fn raft_status(view: &ClusterView, node: &Node) -> RaftStatus {
     }
 
     let status = view.managers.get(&node.id);
-    if !is_unreachable && status.is_some_and(|status| status.role == "learner") {
+    if !is_unreachable && status.is_some_and(|status| status.raft_role() == Some(RaftRole::Learner)) {
         return RaftStatus::Learner;
     }
     if !is_manager {
         return RaftStatus::Waiting;
     }
     match status {
-        Some(status) if status.role == "leader" && !view.has_lost_quorum() => RaftStatus::Leader,
+        Some(status) if status.raft_role() == Some(RaftRole::Leader) && !view.has_lost_quorum() => RaftStatus::Leader,
         Some(_) => RaftStatus::Voter,
         None if managers::is_learner(view, node) => RaftStatus::Waiting,
         None => RaftStatus::Unknown,

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use tempfile::TempDir;
 use wardroom_api::scan::{Piece, extract_pieces};
 use wardroom_api::v1;
-use wardroom_commands::arguments::{Build, Run};
+use wardroom_commands::arguments::{Build, BuildOptions, Run};
 use wardroom_report::{Report, sanitize};
 use zeroize::Zeroizing;
 
@@ -40,8 +40,7 @@ pub async fn run(build: &Build, provider: SecretProvider<'_>) -> Result<u8, Repo
     let run = Run {
         secrets,
         command: build.command.clone(),
-        // `Some` marks the run as a build, whether or not it has an SSH key.
-        builds: Some(ssh_target),
+        build: Some(BuildOptions { ssh_target }),
         allow_unsearched: build.allow_unsearched,
         ..Run::default()
     };

@@ -136,10 +136,10 @@ async fn execute(
         return container.run(files.dir, variables, signals).await;
     }
 
-    // `builds` is set only by `wardroom build`. It holds the name of the secret file with the build's SSH key, if any.
-    let (command, image_build) = match &arguments.builds {
-        Some(ssh_target) => {
-            let (command, build) = build::prepare(&arguments.command, &required.grants, ssh_target.as_deref(), &files)?;
+    let (command, image_build) = match &arguments.build {
+        Some(options) => {
+            let ssh_target = options.ssh_target.as_deref();
+            let (command, build) = build::prepare(&arguments.command, &required.grants, ssh_target, &files)?;
             (command, Some(build))
         }
         None => (arguments.command.clone(), None),

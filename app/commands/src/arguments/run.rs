@@ -31,7 +31,7 @@ pub struct Run {
     pub renders: Vec<RenderedFile>,
     /// `Some` if these arguments were derived from a [`Build`] command.
     #[arg(skip)]
-    pub builds: Option<SshKeyTarget>,
+    pub build: Option<BuildOptions>,
     /// Whether a [`Build`] succeeds even if parts of the image cannot be scanned for secrets.
     #[arg(skip)]
     pub allow_unsearched: bool,
@@ -92,8 +92,12 @@ pub struct ContainerOptions {
     pub rm: bool,
 }
 
-/// The file name (target) of the secret that a build uses as its SSH key, if it uses one.
-pub type SshKeyTarget = Option<String>;
+/// The settings of a [`Run`] that was derived from a [`Build`] command.
+#[derive(Debug)]
+pub struct BuildOptions {
+    /// The file name (target) of the secret that the build uses as its SSH key, if it uses one.
+    pub ssh_target: Option<String>,
+}
 
 #[derive(Debug, Args)]
 pub struct Build {

@@ -69,6 +69,8 @@ pub struct TextPage {
     pub links: Vec<Link>,
     /// The index of the selected link.
     pub selected_link: Option<usize>,
+    /// Whether this is a page of the manual other than the table of contents. `esc` then goes back to the contents.
+    pub is_manual_page: bool,
 }
 
 /// A link on a text page to a section of the manual, with its position on the page.

@@ -160,29 +160,6 @@ fn complete_step_text(chain: &Chain<'_>, link: &Link) -> Text {
     } else {
         good(symbol::GOOD)
     };
-    let full_text = chain.text(link);
-    let text = if link.step == Step::File { without_host_path(&full_text) } else { full_text };
-    marker + dim(format!(" {text}"))
-}
-
-/// Shortens the text of the file step. For a process, that text has two paths: the one that the task sees, and the one
-/// on the host. The path on the host consists of ids and is hard to read, so it is left to the details.
-fn without_host_path(text: &str) -> String {
-    match text.split_once(" in the process, ") {
-        Some((path_in_task, _)) => format!("{path_in_task} in the process"),
-        None => text.to_owned(),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_target_with_a_comma_is_shown_in_full() {
-        let process = "/run/secrets/a, b in the process, /run/w/t/a, b on the host";
-        assert_eq!(without_host_path(process), "/run/secrets/a, b in the process");
-        let container = "/run/secrets/a, b in the container";
-        assert_eq!(without_host_path(container), container);
-    }
+    // The path on the host consists of ids and is hard to read, so it is left to the details.
+    marker + dim(format!(" {}", chain.text_without_host_path(link)))
 }

@@ -16,6 +16,7 @@ use crate::model::{
 };
 use crate::operations::catalog::edit_config::is_config;
 use crate::operations::{Call, Operation, OperationId};
+use crate::rows::lists::access::keys::layers::LayerKind;
 use crate::rows::lists::secrets::prefixes;
 use crate::rows::{Destination, lists, selection};
 
@@ -232,10 +233,9 @@ fn open_key_rotation(model: &mut Model) {
         return model.show_message(Level::Info, text);
     }
     let row_key = if model.focused_list() == ListId::Keys { model.selected(ListId::Keys) } else { None };
-    // A row's identifier starts with the kind of its key, as in `disk/NODE_ID`.
-    let rotation = match row_key.unwrap_or_default().split_once('/') {
-        Some(("disk", _)) => OperationId::RotateDiskKeys,
-        Some(("secret", _)) => OperationId::RotateSecret,
+    let rotation = match row_key.and_then(LayerKind::from_row_key) {
+        Some(LayerKind::Disk { .. }) => OperationId::RotateDiskKeys,
+        Some(LayerKind::Version) => OperationId::RotateSecret,
         _ => OperationId::RotateUnlockKey,
     };
     operation::open_selected(model, rotation);

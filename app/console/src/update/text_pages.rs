@@ -47,7 +47,7 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
                 show_manual_section(model, section);
             }
         }
-        Some(Action::Back) if is_manual_page(page) => show_table_of_contents(model),
+        Some(Action::Back) if page.is_manual_page => show_table_of_contents(model),
         Some(Action::Back) => model.overlay = None,
         Some(Action::Filter) => {
             page.search_input = Some(LineInput::default());
@@ -56,11 +56,6 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
         }
         _ => scroll(page, action, width),
     }
-}
-
-/// Whether this is one of the manual's pages other than the table of contents. `esc` then goes back to the contents.
-fn is_manual_page(page: &TextPage) -> bool {
-    page.title != CONTENTS_TITLE && manual::page(&page.title).is_some()
 }
 
 /// Scrolls a page that is `width` columns wide as the action says, but never past the end of its text.
@@ -180,7 +175,8 @@ fn table_of_contents() -> Vec<Vec<(String, Style)>> {
 /// Shows the page of the manual with this name, or the table of contents if there is no such page.
 pub fn show_manual(model: &mut Model, name: &str) {
     let Some(manual_page) = manual::page(name) else { return show_table_of_contents(model) };
-    let page = manual_text_page(name, manual_page.styled_lines(page_width(model)));
+    let lines = manual_page.styled_lines(page_width(model));
+    let page = TextPage { is_manual_page: true, ..manual_text_page(name, lines) };
     model.overlay = Some(Overlay::Page(page));
 }
 

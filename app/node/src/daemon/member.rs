@@ -9,8 +9,7 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinSet};
 use tokio::time::Instant;
 use wardroom_agent::{Agent, Instructions};
-use wardroom_api::Backoff;
-use wardroom_api::v1;
+use wardroom_api::{Backoff, RaftRole, v1};
 use wardroom_ca::{NodeTls, Role};
 use wardroom_manager::Manager;
 use wardroom_manager::state::model::ids::NodeId;
@@ -77,7 +76,7 @@ impl Retry {
 
 /// Whether a manager is a voter in Raft. A new manager is only a learner at first.
 pub fn is_voter(status: &v1::ManagerStatus) -> bool {
-    matches!(status.role.as_str(), "leader" | "follower" | "candidate")
+    matches!(status.raft_role(), Some(RaftRole::Leader | RaftRole::Follower | RaftRole::Candidate))
 }
 
 /// A `join` request that is answered once the node is active.

@@ -9,12 +9,12 @@ mod grouped;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use self::grouped::Grouped;
-use crate::SOURCE;
 use crate::v1::{
     AuditRecord, Caller, Change, Cluster, FileRecord, Kind, ManagerStatus, Monitoring, Node, Object, ObjectKey,
     Operator, Role, Rotation, Secret, SecretsLeftOut, Service, Snapshot, Task, Teams, WatchMessage, change, object,
     watch_message,
 };
+use crate::{RaftRole, SOURCE};
 
 /// A client's copy of all objects of the cluster and of the managers' statuses. The maps are keyed by id.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -281,7 +281,7 @@ impl ClusterView {
         }
         let reachable =
             self.managers.values().filter(|status| !self.unreachable_managers.contains_key(&status.node_id));
-        reachable.filter(|status| status.role == "leader").max_by_key(|status| status.term)
+        reachable.filter(|status| status.raft_role() == Some(RaftRole::Leader)).max_by_key(|status| status.term)
     }
 
     /// Returns whether at least half of the voting managers are known to be unreachable.
@@ -300,7 +300,9 @@ impl ClusterView {
 
     fn is_learner(&self, node_id: &str) -> bool {
         // A manager that has not contacted the cluster yet reports the role "learner" with term 0, even if it can vote.
-        self.managers.get(node_id).is_some_and(|status| status.role == "learner" && status.term > 0)
+        self.managers
+            .get(node_id)
+            .is_some_and(|status| status.raft_role() == Some(RaftRole::Learner) && status.term > 0)
     }
 
     /// The node's hostname, or its id if the hostname is unknown.

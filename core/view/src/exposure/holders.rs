@@ -10,8 +10,8 @@ use wardroom_api::{ClusterView, service_of};
 use crate::copies::{self, Copies};
 use crate::format;
 
-/// If there are more machines than this, they are counted instead of named.
-const MAX_NAMED_MACHINES: usize = 3;
+/// A [`Holder`] names up to this many machines in its descriptions. If there are more, it gives only their number.
+pub const MAX_NAMED_MACHINES: usize = 3;
 
 /// Somebody who has received the leaked value: a service, or a runner (a machine identity, such as a CI system). All
 /// jobs of one runner count as one holder.

@@ -15,7 +15,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::audit::{Event, FORCE_NEW_CLUSTER_ACTION, Versions};
 use wardroom_api::v1::{AuditRecord, Credential, Kind, Secret, SuspectMachine, Version, VersionState};
 
-pub use self::holders::Holder;
+pub use self::holders::{Holder, MAX_NAMED_MACHINES};
 pub use self::recorded::LeakedVersion;
 pub use self::steps::{Goal, Step};
 use crate::access::history::{self as access_history, Reader, TimeSpan};

@@ -76,6 +76,8 @@ pub struct Link {
     pub step: Step,
     pub result: StepResult,
     pub text: String,
+    /// For the file of a process, `text` has two paths. This is the same text with only the path that the process sees.
+    pub text_without_host_path: Option<String>,
     uses_earlier_version: bool,
     /// The result in a few words, such as `v2` or `verified`. Empty if the step failed or is waiting.
     pub short_text: String,
@@ -94,6 +96,7 @@ impl Link {
             step,
             result,
             text: text.into(),
+            text_without_host_path: None,
             uses_earlier_version: false,
             short_text: String::new(),
             advice: String::new(),

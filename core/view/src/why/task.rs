@@ -162,7 +162,7 @@ fn check_delivery(
         links.push(super::swarm::check_docker_store(view, task, file_record));
         return links;
     }
-    links.push(Link::passed(Step::File, describe_file_path(view, spec, task, grant)).since(file_record.since_ms));
+    links.push(file_link(view, spec, task, grant).since(file_record.since_ms));
     links.push(check_digest(task, file_record, host).since(file_record.since_ms));
     if file_record.verified {
         links.push(check_read(view, task, spec, file_record));
@@ -214,25 +214,26 @@ fn template_uses_removed_file(view: &ClusterView, task: &v1::Task, target: &str)
         .any(|insertion| task.files.iter().all(|file| file.target != insertion.input))
 }
 
-/// Describes where the grant's file is: its path as the program sees it, its path on the host, or both.
-fn describe_file_path(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> String {
+/// The result of the file step. It gives the file's path as the program sees it, its path on the host, or both.
+fn file_link(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Link {
     let program_path =
         if grant.target.starts_with('/') { grant.target.clone() } else { format!("/run/secrets/{}", grant.target) };
     if spec.executor() == Executor::Container {
-        return format!("{program_path} in the container");
+        return Link::passed(Step::File, format!("{program_path} in the container"));
     }
     let host_directory = secrets::service_directory(view, task).unwrap_or_else(|| task.secrets_dir.clone());
     if host_directory.is_empty() {
-        return program_path;
+        return Link::passed(Step::File, program_path);
     }
 
     let relative_path = grant.target.strip_prefix("/run/secrets/").unwrap_or(&grant.target).trim_start_matches('/');
     let host_path = format!("{host_directory}/{relative_path}");
     if spec.executor() == Executor::Files {
-        host_path
-    } else {
-        format!("{program_path} in the process, {host_path} on the host")
+        return Link::passed(Step::File, host_path);
     }
+    let in_process = format!("{program_path} in the process");
+    let link = Link::passed(Step::File, format!("{in_process}, {host_path} on the host"));
+    Link { text_without_host_path: Some(in_process), ..link }
 }
 
 /// Checks that the content of a delivered file matches the stored value.

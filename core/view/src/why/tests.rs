@@ -100,6 +100,13 @@ fn a_successful_check_lists_every_step() {
 }
 
 #[test]
+fn only_the_file_step_has_a_text_without_the_host_path() {
+    let why = explain(&whole(), "w", "s", None);
+    let texts: Vec<&str> = why.all_links().filter_map(|(_, link)| link.text_without_host_path.as_deref()).collect();
+    assert_eq!(texts, ["/run/secrets/pw in the process"]);
+}
+
+#[test]
 fn a_delivered_file_may_be_unread() {
     let last = |view: &ClusterView| {
         let why = explain(view, "w", "s", None);

@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Executor};
 use wardroom_docker::is_internal_label;
-use wardroom_engine::settings::{SETTINGS, Setting};
+use wardroom_engine::settings::{Form, SETTINGS, Setting};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::config_name::{CONFIG_PREFIX, display_name};
 use wardroom_spec::enum_names;
@@ -134,9 +134,13 @@ fn add_policy(page: &mut Page, heading: &str, spec: &v1::ServiceSpec) {
             "order" => format!("{} order", heading.trim_end_matches("Config")),
             _ => format!("{}{}", key[..1].to_uppercase(), key[1..].replace('_', " ")),
         };
-        let value = format_values(&setting.form, &mut spec).concat();
-        let is_zero_duration = value == "0s";
+        let is_zero_duration = match &setting.form {
+            Form::Duration(field) => *field(&mut spec) == 0,
+            Form::OptionalDuration(field) => *field(&mut spec) == Some(0),
+            _ => false,
+        };
         if !is_zero_duration {
+            let value = format_values(&setting.form, &mut spec).concat();
             page.field(&format!(" {name}"), &value);
         }
     }

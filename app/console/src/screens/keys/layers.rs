@@ -10,7 +10,7 @@ use super::gap_below_title;
 use crate::model::geometry::NO_ROW;
 use crate::model::key_cache::{Opens, Theft};
 use crate::model::{ListId, Model};
-use crate::rows::lists::access::keys::layers::{self, Alert, Layer};
+use crate::rows::lists::access::keys::layers::{self, Alert, Layer, Note};
 use crate::rows::lists::access::keys::{stolen, values};
 use crate::rows::selection;
 use crate::screens::Canvas;
@@ -258,7 +258,7 @@ impl<'a> Picture<'a> {
     }
 
     /// Draws the border of a layer with its name and note. Returns the area inside.
-    fn draw_border(&self, canvas: &mut Canvas<'_>, area: Rect, layer: &Layer, name: &str, note: &str) -> Rect {
+    fn draw_border(&self, canvas: &mut Canvas<'_>, area: Rect, layer: &Layer, name: &str, note: &Note) -> Rect {
         let is_selected = self.selected_row_key == Some(layer.key.as_str());
         let inner = if self.is_opened_by_theft(layer) {
             canvas.draw_box(area, Border::Broken(Tone::Bad), bad(format!("{} {name}", symbol::BAD)), bad("open"))
@@ -267,9 +267,9 @@ impl<'a> Picture<'a> {
             // A layer is broken if its key currently protects nothing, or if its state is unknown.
             let border = if layer.is_broken { Border::Broken(tone) } else { Border::Solid(tone) };
             let title = layer_symbol(layer) + strong(format!(" {name}"));
-            // If the note does not fit, keep only the part before its semicolon, such as `not on disk`.
-            let note_fits = title.width() + note.len() + BOX_TITLE_SPACING <= usize::from(area.width);
-            let note = if note_fits { note } else { note.split(';').next().unwrap_or_default() };
+            let full_note = note.full_text();
+            let note_fits = title.width() + full_note.len() + BOX_TITLE_SPACING <= usize::from(area.width);
+            let note = if note_fits { full_note } else { note.summary.clone() };
             canvas.draw_box(area, border, title, dim(note))
         };
 
@@ -296,7 +296,7 @@ impl<'a> Picture<'a> {
         let mut box_area = Rect { x: area.right() - width, width, height, ..area };
         for disk in &self.other_disks {
             let hostname = disk.hostname.as_deref().unwrap_or_default();
-            let no_note = "";
+            let no_note = &Note::default();
             let inner = self.draw_border(canvas, box_area, disk, hostname, no_note).inner(Margin::new(MARGIN, 0));
             let lines = side_box_lines(disk, width.saturating_sub(2 * BOX_INSET));
             if inner.is_empty() {
@@ -390,7 +390,7 @@ fn side_box_lines(disk: &Layer, width: u16) -> Vec<Text> {
             vec![styled("changing key", Tone::Accent), progress]
         }
         Some(alert) => wrap_styled(&alert.text(), width.into(), alert.tone()),
-        None => vec![dim("its own disk key"), dim(&disk.note)],
+        None => vec![dim("its own disk key"), dim(disk.note.full_text())],
     };
     // The nested boxes are not repeated here. Two key symbols in the colours of those boxes stand for them.
     let inner_keys = styled(symbol::KEY, Tone::SecondSeries) + " ".into() + styled(symbol::KEY, Tone::FourthSeries);

@@ -3,6 +3,7 @@
 use std::ops::Range;
 
 use ratatui::layout::Rect;
+use wardroom_api::RaftRole;
 use wardroom_view::history::{self, LeaderTerm, TermCause};
 use wardroom_view::managers::Manager;
 use wardroom_view::time;
@@ -166,7 +167,7 @@ impl<'a> Timeline<'a> {
     /// unknown, so only the last few columns are dashed.
     fn unreachable_from_x(&self, manager: &Manager<'_>) -> u16 {
         if let Some(status) = manager.status
-            && status.role == "leader"
+            && status.raft_role() == Some(RaftRole::Leader)
             && let Some(term) = self.terms.iter().find(|term| term.term == status.term)
         {
             return self.x_at(term.until_ms.unwrap_or(self.now_ms));

@@ -201,8 +201,7 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     if let Some(DueItem { about: About::Secret(id), .. }) = row.due {
         row.secret = model.cluster.secrets.get(id);
     }
-    // `About::Operators` does not say which operator is meant. Only the item's key, `operator/ID`, does.
-    if let Some(id) = row.key.strip_prefix("operator/") {
+    if let Some(DueItem { operator_id: Some(id), .. }) = row.due {
         row.operator = model.cluster.operators.get(id);
     }
 }

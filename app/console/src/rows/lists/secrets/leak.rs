@@ -8,7 +8,7 @@ use wardroom_api::v1::{AuditRecord, Secret};
 use wardroom_commands::advice::quoted;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use wardroom_view::access::history::Reader;
-use wardroom_view::exposure::{Exposure, Goal, Holder, LeakedVersion, Step, remains};
+use wardroom_view::exposure::{Exposure, Goal, Holder, LeakedVersion, MAX_NAMED_MACHINES, Step, remains};
 use wardroom_view::{backups, copies, format, service_status, time};
 
 use crate::input::char_key;
@@ -51,8 +51,6 @@ const SHORT_TITLE_MAX: usize = 30;
 /// The positions of the `TIMELINE` and `WHERE` columns in the table of those who had the leaked value.
 const TIME_LINE_COLUMN: usize = 1;
 const WHERE_COLUMN: usize = 3;
-/// `Holder` names up to this many machines in its descriptions. If there are more, it gives only their number.
-const NAMED_MACHINES_MAX: usize = 3;
 
 const ACTIONS: &[Binding] = &[
     Binding::new("remedy", &[char_key('f')], Action::Fix)
@@ -258,7 +256,7 @@ fn where_repeats_state(holder: &Holder) -> bool {
     match holder.hostnames.len() {
         1 => !remaining_hosts.is_empty(),
         // Both cells have a list. A runner's two lists differ: `ci on a, ci on b` in `STATE`, and `a, b` in `WHERE`.
-        2..=NAMED_MACHINES_MAX => remaining_hosts == holder.hostnames,
+        2..=MAX_NAMED_MACHINES => remaining_hosts == holder.hostnames,
         machine_count => remaining_hosts.len() == machine_count,
     }
 }

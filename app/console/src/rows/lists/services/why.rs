@@ -70,6 +70,11 @@ impl Chain<'_> {
         format::with_hostnames(self.view, &link.text)
     }
 
+    /// Like [`Self::text`], but for the file of a process it gives only the path that the process sees.
+    pub fn text_without_host_path(&self, link: &Link) -> String {
+        format::with_hostnames(self.view, link.text_without_host_path.as_ref().unwrap_or(&link.text))
+    }
+
     /// Returns the step that needs attention, if any. A failed step is preferred, then a step that is waiting, then a
     /// step which shows that the program still uses an old value.
     pub fn problem(&self) -> Option<&Link> {

@@ -47,8 +47,7 @@ pub static KEYS: Description = Description {
     ..Description::new(table)
 };
 
-// The identifiers of the rows in this list. The rotate action uses the part before the slash to decide what kind of key
-// to rotate.
+// The identifiers of the rows in this list.
 const UNLOCK_ROW: &str = "unlock-key";
 const DISK_ROW_PREFIX: &str = "disk/";
 const SWARM_DISKS_ROW: &str = "unreported";
@@ -60,7 +59,7 @@ const JUST_CREATED_MS: i64 = 60_000;
 
 /// Which key of the hierarchy a layer stands for.
 #[derive(PartialEq, Eq)]
-enum LayerKind {
+pub enum LayerKind {
     Unlock,
     Disk {
         node_id: String,
@@ -82,7 +81,7 @@ impl LayerKind {
         }
     }
 
-    fn from_row_key(key: &str) -> Option<Self> {
+    pub fn from_row_key(key: &str) -> Option<Self> {
         Some(match key {
             UNLOCK_ROW => Self::Unlock,
             SWARM_DISKS_ROW => Self::SwarmDisks,
@@ -104,14 +103,34 @@ pub struct Layer {
     pub name: String,
     /// The colour that distinguishes this layer from the others.
     pub tone: Tone,
-    /// A short remark about the key, such as its age.
-    pub note: String,
+    pub note: Note,
     pub purpose: String,
     /// The size of the data that the key encrypts, if that is known.
     pub bytes: Option<u64>,
     pub alert: Option<Alert>,
     /// Whether the key currently protects nothing, or its state is unknown.
     pub is_broken: bool,
+}
+
+/// A short remark about an encryption key, such as its age.
+#[derive(Default)]
+pub struct Note {
+    pub summary: String,
+    /// Follows the summary where there is enough space.
+    detail: Option<String>,
+}
+
+impl Note {
+    fn new(summary: impl Into<String>) -> Self {
+        Self { summary: summary.into(), detail: None }
+    }
+
+    pub fn full_text(&self) -> String {
+        match &self.detail {
+            Some(detail) => format!("{}; {detail}", self.summary),
+            None => self.summary.clone(),
+        }
+    }
 }
 
 /// A problem with an encryption key, or a replacement of the key that is in progress.
@@ -155,7 +174,7 @@ impl Layer {
             hostname: None,
             name: name.into(),
             tone,
-            note: String::new(),
+            note: Note::default(),
             purpose: purpose.into(),
             bytes: None,
             alert: None,
@@ -183,7 +202,7 @@ pub fn all(model: &Model) -> Vec<Layer> {
     let mut layers = vec![unlock_key(model)];
     if !Capabilities::of(&model.cluster).reports_disk_keys {
         let purpose = "each manager's key encrypts its log";
-        let note = "not reported by Docker".to_owned();
+        let note = Note::new("not reported by Docker");
         layers.push(Layer { note, ..Layer::new(LayerKind::SwarmDisks, "Disk keys", Tone::FirstSeries, purpose) });
         return layers;
     }
@@ -218,19 +237,20 @@ fn unlock_key_warning(view: &ClusterView, protection: &Protection) -> Option<Str
 
 /// Returns the note that says where the unlock key is stored. It is empty if autolock is on but some disk is still
 /// readable, because a warning is shown then.
-fn unlock_key_note(model: &Model, protection: &Protection) -> String {
+fn unlock_key_note(model: &Model, protection: &Protection) -> Note {
     let view = &model.cluster;
     if !keys::is_autolock_on(view) {
         let has_key = Capabilities::of(view).always_has_unlock_key;
-        return if has_key { "unencrypted on disk".to_owned() } else { "none".to_owned() };
+        return Note::new(if has_key { "unencrypted on disk" } else { "none" });
     }
     if protection.has_readable_disk() {
-        return String::new();
+        return Note::default();
     }
-    match &model.screen_cache.keys.unlock_key_form {
-        Some(form @ UnlockKeyForm::Shares { .. }) => format!("not on disk; last shown {form}"),
-        _ => "not on disk; kept by the admins".to_owned(),
-    }
+    let detail = match &model.screen_cache.keys.unlock_key_form {
+        Some(form @ UnlockKeyForm::Shares { .. }) => format!("last shown {form}"),
+        _ => "kept by the admins".to_owned(),
+    };
+    Note { detail: Some(detail), ..Note::new("not on disk") }
 }
 
 /// Builds the layer of encryption for one manager's disk key. It is drawn as broken while the manager is unreachable.
@@ -239,7 +259,7 @@ fn disk_key(model: &Model, manager: &ManagerKeyInfo<'_>) -> Layer {
     let kind = LayerKind::Disk { node_id: manager.node.id.clone() };
     Layer {
         hostname: Some(hostname.clone()),
-        note: disk_key_age(model, manager),
+        note: Note::new(disk_key_age(model, manager)),
         bytes: encrypted_bytes(manager),
         alert: disk_alert(model, manager),
         is_broken: manager.is_unreachable,
@@ -299,7 +319,7 @@ fn master_key(model: &Model) -> Layer {
     } else {
         "encrypts the version keys".to_owned()
     };
-    let note = "one for the cluster".to_owned();
+    let note = Note::new("one for the cluster");
     Layer {
         note,
         alert: master_alert(&model.cluster),
@@ -325,7 +345,7 @@ fn version_key(secret: Option<&Secret>) -> Layer {
         return Layer { is_broken: true, ..Layer::new(kind, "Version key", tone, "no version is current") };
     };
     Layer {
-        note: format!("only for v{}", version.number),
+        note: Note::new(format!("only for v{}", version.number)),
         bytes: Some(version.size.into()),
         ..Layer::new(kind, format!("Key of v{}", version.number), tone, "XChaCha20-Poly1305")
     }

@@ -1,8 +1,8 @@
 //! Compares the managers' Raft logs, to find out which entries each manager has and which are committed. It works from
 //! the status reports that the managers send.
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::ManagerStatus;
+use wardroom_api::{ClusterView, RaftRole};
 use wardroom_view::managers::{Manager, managers};
 
 /// The state of one entry in one manager's Raft log.
@@ -144,7 +144,8 @@ impl<'a> Logs<'a> {
     /// Whether the manager last reported itself as the leader, although an entry of a later term is already committed.
     pub fn is_deposed(&self, log: &Log<'_>) -> bool {
         let (Some(status), Some(report)) = (log.manager.status, self.reference_report) else { return false };
-        status.role == "leader" && self.term(report.committed).is_some_and(|term| status.term < term)
+        status.raft_role() == Some(RaftRole::Leader)
+            && self.term(report.committed).is_some_and(|term| status.term < term)
     }
 
     /// Returns the logs of the managers that have the leader's entry at this index.
