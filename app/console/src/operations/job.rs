@@ -60,7 +60,7 @@ impl Operation {
     /// Creates an operation from command lines that do the same thing to different objects. Only the first line is
     /// validated here, because there may be thousands.
     pub fn from_lines(lines: Vec<Vec<String>>) -> Result<Self, OperationError> {
-        // Each line starts with a noun and a verb, as in `node promote`.
+        // If there are several lines, each starts with a noun and a verb, as in `node promote`.
         let verbs: BTreeSet<&String> = lines.iter().filter_map(|line| line.get(1)).collect();
         if verbs.len() > 1 {
             return Err(OperationError::MixedChanges { verbs: verbs.into_iter().cloned().collect() });

@@ -217,14 +217,15 @@ impl<'a> LineTranslator<'a> {
         Ok(Flow::Continue)
     }
 
-    /// Tries to read `word`, alone or together with `next_word`, as another tool's command. The first matching rule
-    /// translates or refuses it. Returns `None` if no rule applies.
+    /// Tries to read `word`, alone or together with `next_word`, as another tool's command. The rules are tried in
+    /// order, until one translates the command or refuses it. Returns `None` if none does.
     fn read_foreign_command(&mut self, word: &str, next_word: &str) -> Result<Option<Flow>, Report> {
         let two_words = format!("{word} {next_word}");
         for rule in self.rules_in_scope() {
             let Some(typed) = rule.spellings().find(|typed| *typed == word || *typed == two_words) else { continue };
             match rule.meaning {
                 Meaning::ForeignNoun(noun) => {
+                    // Such a noun is always one word. Keep it for the error that names wardroom's own command.
                     self.foreign_noun.get_or_insert(typed);
                     return Ok(Some(self.continue_with_words(noun)));
                 }

@@ -518,8 +518,9 @@ fn selected_file_status(context: &DrawContext<'_>, task: &MapTask<'_>, file: &Fi
     if label_fits { label + " ".into() + short_status } else { short_status }
 }
 
-/// Returns the status to show beside a task that does not have the selected secret. It is a warning about files that
-/// must be erased, or else the task's state if that is unusual, or else the names of the task's own secrets.
+/// Returns the status to show beside a task that does not have the selected secret, or beside any task if none is
+/// selected. It is a warning about files that must be erased, or else the task's state if that is unusual, or else the
+/// names of the task's own secrets. `free_width` is the part of the card's width that is left for it.
 fn other_task_status(
     context: &DrawContext<'_>,
     node: &Node,
@@ -538,11 +539,15 @@ fn other_task_status(
     if let Some(state) = unusual_task_state(context, task) {
         return state;
     }
+
+    // On a narrow card, other secrets would distract from the selected one.
+    let has_selected_secret = context.selected_secret_files.is_some();
+    if has_selected_secret && card_width < MIN_WIDTH_FOR_OTHER_SECRETS {
+        return Text::default();
+    }
     match cluster_task {
-        Some(task) if card_width >= MIN_WIDTH_FOR_OTHER_SECRETS || context.selected_secret_files.is_none() => {
-            secret_names(task, free_width)
-        }
-        _ => Text::default(),
+        Some(task) => secret_names(task, free_width),
+        None => Text::default(),
     }
 }
 

@@ -141,8 +141,8 @@ pub fn refresh_suggestions(model: &Model, prompt: &mut Command) {
     }
 
     let full_command = split_full_command(&line);
-    let abbreviated_command = if full_command.is_none() { split_abbreviated_command(&line) } else { None };
-    let (command, query) = match full_command.or(abbreviated_command) {
+    let command_without_noun = if full_command.is_none() { split_command_without_noun(&line) } else { None };
+    let (command, query) = match full_command.or(command_without_noun) {
         Some(TypedCommand { command, argument }) => (Some(command), normalize_query(argument)),
         None => (None, normalize_query(&line)),
     };
@@ -150,7 +150,8 @@ pub fn refresh_suggestions(model: &Model, prompt: &mut Command) {
 
     // Enter runs the selected suggestion, or the typed line if none is selected.
     let Some(best) = prompt.suggestions.first() else { return };
-    let has_incomplete_verb = abbreviated_command.is_some_and(|typed| !line.starts_with(typed.command.verb));
+    // A line such as `rot db` cannot run as typed.
+    let has_incomplete_verb = command_without_noun.is_some_and(|typed| !line.starts_with(typed.command.verb));
     if has_incomplete_verb || is_probably_meant(best, line.trim(), &query) {
         prompt.selected = Some(0);
     }
@@ -275,7 +276,7 @@ fn split_full_command(line: &str) -> Option<TypedCommand<'_>> {
 
 /// Recognizes a line that starts with just a verb, possibly shortened, such as `rot db` for `secret rotate db`.
 /// Commands for secrets are tried first, then those for services and nodes.
-fn split_abbreviated_command(line: &str) -> Option<TypedCommand<'_>> {
+fn split_command_without_noun(line: &str) -> Option<TypedCommand<'_>> {
     let (first, argument) = line.split_once(' ')?;
     let is_noun = COMMANDS.iter().any(|command| command.path().split(' ').next() == Some(first));
     // `logs` is a command of the console, but with an argument it means `service logs`.
