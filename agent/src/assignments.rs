@@ -40,8 +40,8 @@ pub(crate) struct AssignedTask {
     pub(crate) withdrawn: Vec<FileKey>,
     /// The id of the value that holds the login for the image's registry. That value is never written to a file.
     pub(crate) credentials: Option<VersionId>,
-    /// Only for a task that syncs secrets into a Docker Swarm: the copies that the managers know to exist in that
-    /// swarm.
+    /// Only for a task that syncs secrets into a Docker Swarm: the secret versions that, as far as the managers know,
+    /// have been copied into that Swarm.
     pub(crate) swarm_values: Vec<SwarmValue>,
 }
 
@@ -94,7 +94,7 @@ impl AssignedFile {
         others.iter().any(|other| other.target == self.target && other.version_id == self.version_id)
     }
 
-    /// Describes the copy of this file's value that ends up in the output of `template`.
+    /// Returns the entry under which this secret is reported to the managers when `template` includes its value.
     ///
     /// The copy takes its change signal from the template, because the template's output is the file that the program
     /// reads.
@@ -131,7 +131,7 @@ pub(crate) enum Gap {
 
 #[derive(Debug, Default)]
 pub(crate) struct Assignments {
-    /// The `results_in` of the last message, or `None` if the next message must be a complete one.
+    /// The sequence number reached with the last message, or `None` if the next message must list all assignments.
     sequence: Option<u64>,
     pub(crate) tasks: BTreeMap<TaskId, AssignedTask>,
     /// The secret versions that the worker must keep. The flag turns true once some task has used the version.
@@ -167,7 +167,8 @@ impl Assignments {
         Ok(changed_tasks)
     }
 
-    /// Adds a removal to a complete message for each current value and task that the message does not mention.
+    /// `update` lists everything that is assigned to this worker. Marks each value and task that the worker has, but
+    /// that `update` does not mention, as removed in `update`.
     fn add_implied_removals(&self, update: &mut Update) {
         for version in self.values.keys() {
             update.values.entry(version.clone()).or_insert(None);

@@ -73,7 +73,8 @@ impl Host {
         erase_node_files(&self.node_id)
     }
 
-    /// Stops the systemd units that are bound to any service path. Call this before a daemon stops for good.
+    /// Stops the systemd units that depend on the secret files of any service. Call this before a daemon stops for
+    /// good.
     pub async fn stop_units(&self) {
         if let Some(base_dir) = &self.service_paths {
             stop_bound_units(base_dir, &["*".to_owned()]).await;

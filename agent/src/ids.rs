@@ -9,7 +9,7 @@ macro_rules! id {
         $vis struct $name(String);
 
         impl $name {
-            /// Accepts the manager's text unchanged. Code that builds a path from an id must check it first.
+            /// Wraps the text of an id without validating it. Code that builds a path from an id must check it first.
             $vis fn new(text: impl Into<String>) -> Self {
                 Self(text.into())
             }

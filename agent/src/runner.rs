@@ -118,7 +118,8 @@ impl Runner {
         manager_client::call(&TcpNet, &self.tls, &self.managers, message).await
     }
 
-    /// Waits until all files are complete. Fails if the task fails first, for example because it cannot write them.
+    /// Waits until all secret files are written. Fails if the task fails first, for example because it cannot write
+    /// them.
     pub async fn files(&mut self) -> Result<HeldFiles, RunnerError> {
         let complete_files = async { self.held_files.wait_for(Option::is_some).await.ok()?.clone() };
         tokio::select! {

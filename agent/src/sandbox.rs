@@ -134,7 +134,7 @@ pub(crate) fn mount_table(process: &str) -> String {
 /// One line of a mount table.
 pub(crate) struct Mount<'a> {
     device: &'a str,
-    /// The directory on the device that is mounted.
+    /// Which directory of the device's file system is mounted, such as `/` for all of it.
     source: &'a str,
     target: &'a str,
     /// The options of the file system, separated by commas.

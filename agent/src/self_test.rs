@@ -81,7 +81,7 @@ impl SelfTest {
         })
     }
 
-    /// The path of the file on the host, if it could be written.
+    /// The path of the test file on the host, or `None` if writing it has failed.
     pub fn file(&self) -> Option<PathBuf> {
         self.test_file.as_ref().map(|test_file| test_file.job.secrets_dir.join(TARGET))
     }
@@ -162,7 +162,8 @@ impl DeliveredFile {
         Ok(Self { name, files, job, reading })
     }
 
-    /// Tries each way of reading the file. Another user is tried only as root, and a container only with an `engine`.
+    /// Checks that the test file is visible on the host, and that a process and a container can read it. As root, it
+    /// also tries a process of the user `nobody`. The container is skipped if there is no `engine`.
     async fn try_readers(
         &self,
         program: PathBuf,
@@ -219,8 +220,8 @@ impl DeliveredFile {
     }
 }
 
-/// Reads the test's file as a task's program if `args` request it. `args` are the arguments of the process, beginning
-/// with its own name.
+/// If this process was started with the hidden subcommand `READ_COMMAND`, reads the self-test's file and returns an
+/// exit code that says whether it has the expected content. `args` begin with the program's own name.
 pub fn read_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     if args.into_iter().nth(1)? != READ_COMMAND {
         return None;

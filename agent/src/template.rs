@@ -75,7 +75,8 @@ impl TemplateContext {
         Self { fields, env: Arc::new(env) }
     }
 
-    /// Expands the template at `target`. `values` are the values of all files of the task, by target.
+    /// Expands `template`, the content of the task's file at the path `target`. `values` has the values of all files of
+    /// the task, by path.
     pub(crate) fn expand(
         &self,
         target: &str,

@@ -41,7 +41,8 @@ impl Worker {
         }
     }
 
-    /// Applies one message. After an error nothing has changed, and the stream must be opened again.
+    /// Applies one message with assignments from the leader. After an error nothing has changed, and the caller must
+    /// reopen the stream of assignments.
     ///
     /// New values are stored before the tasks get their new assignments, and old values are dropped afterwards. So if a
     /// task cannot find a value, a newer assignment without that value is already waiting for it.
@@ -75,8 +76,8 @@ impl Worker {
         Ok(())
     }
 
-    /// Stores the values of a message. Returns the versions that are back after their lease had expired, or that have
-    /// gained or lost a lease.
+    /// Stores the secret values that the leader has sent. Returns the versions that were received again after their
+    /// lease (time limit) had expired, or that have gained or lost a lease.
     fn store_values(&self, changes: BTreeMap<VersionId, Option<Value>>) -> Vec<VersionId> {
         let mut versions_with_new_lease = Vec::new();
         for (version, value) in changes {

@@ -49,7 +49,7 @@ pub enum PidfileError {
     Signal { path: String, pid: Pid, source: Errno },
 }
 
-/// Why a command of the host has failed.
+/// Why a command that the worker ran on the host, such as a reload hook, has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CommandError {
     #[error("there is no command")]

@@ -74,8 +74,8 @@ pub(super) struct RunClient {
 }
 
 impl RunClient {
-    /// Creates a client for `process`, given as `PID:STARTED` (process id and start time). Returns `None` if that
-    /// `wardroom run` process does not listen for questions about its program.
+    /// Creates a client for the `wardroom run` process given as `PID:STARTED` (process id and start time). Returns
+    /// `None` if that process has no socket on which it says whether its program works with changed secret files.
     pub(super) async fn if_listening(process: &str) -> Option<Self> {
         let client = Self { process: process.to_owned() };
         client.connect().await.ok()?;

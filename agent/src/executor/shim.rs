@@ -114,7 +114,7 @@ pub struct Request {
 }
 
 impl Request {
-    /// Whether the command belongs to a worker's task. Otherwise it is that of `wardroom run`, which has an input.
+    /// Whether a worker has started the command. Otherwise `wardroom run` has, which is the only caller to set `stdin`.
     fn is_for_task(&self) -> bool {
         self.stdin.is_none()
     }
@@ -175,7 +175,8 @@ fn ignore_signals(numbers: &[i32]) {
     }
 }
 
-/// Moves the worker's pipe from standard input to a handle that closes when the command replaces the shim.
+/// The worker passes a pipe for error messages as our standard input. Moves that pipe to a descriptor that closes on
+/// `exec`, and puts `/dev/null` in its place.
 fn take_error_pipe() -> Option<OwnedFd> {
     let error_pipe = rustix::io::fcntl_dupfd_cloexec(rustix::stdio::stdin(), FIRST_EXTRA_FD).ok()?;
     let null = openat(CWD, "/dev/null", OFlags::RDONLY | OFlags::CLOEXEC, Mode::empty()).ok()?;
@@ -228,8 +229,8 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
     Err(ShimError::Exec(Command::new(program).args(command).env(SECRETS_DIR, secrets_dir).exec()))
 }
 
-/// Adds `advice` to the error if the worker's systemd unit may have forbidden the step. The command of `wardroom run`
-/// has no unit, and gets no advice.
+/// Adds `advice` to the error of a failed system call if the worker's systemd unit may have forbidden it. A command
+/// started by `wardroom run` does not run in that unit, so its errors get no advice.
 fn with_advice(request: &Request, step: FailedStep, advice: &'static str) -> ShimError {
     let is_task = request.is_for_task();
     match step.source {

@@ -26,7 +26,7 @@ pub enum UserError {
 }
 
 impl UserError {
-    /// The first part of the message, which says what is wrong.
+    /// What is wrong with the user or group, without the advice on how to fix it.
     pub fn problem(&self) -> String {
         match self {
             Self::UnknownUser { user } => format!("user '{}' is unknown on this machine", user.escape_default()),
@@ -40,7 +40,7 @@ impl UserError {
         }
     }
 
-    /// The second part of the message, which says how to solve the problem.
+    /// The advice on how to fix this error, which is shown after the description of the problem.
     pub fn hint(&self) -> String {
         match self {
             Self::UnknownUser { .. } => "create it, or specify a numeric uid:gid".to_owned(),

@@ -19,7 +19,7 @@ use super::{RootError, erase_node_files};
 const COMMAND: &str = "internal-erase";
 /// The variable that decides where a worker without root keeps its files.
 const RUNTIME_DIR_VARIABLE: &str = "XDG_RUNTIME_DIR";
-/// How many times the helper tries to erase the files.
+/// How many times the cleanup process tries to erase the secret files of a worker that has exited.
 const TRIES: u32 = 100;
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -40,14 +40,16 @@ impl ErasureHelper {
         command.spawn().map(Self)
     }
 
-    /// Lets the helper process erase what is left, and waits for its end. The worker must have ended.
+    /// Tells the helper process to erase any remaining secret files, and waits for it to exit. Call this only after the
+    /// worker has shut down.
     pub fn finish(mut self) {
         // Waiting closes the pipe. An error means that the process has ended already.
         let _ = self.0.wait();
     }
 }
 
-/// Runs the helper process if `args` request it. `args` are the arguments of the process, beginning with its own name.
+/// If this process was started with the hidden subcommand `COMMAND`, waits for the worker that started it to exit,
+/// erases that worker's secret files, and returns an exit code. `args` begin with the program's own name.
 pub fn run_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let mut args = args.into_iter().skip(1);
     if args.next()? != COMMAND {

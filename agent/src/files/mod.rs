@@ -87,11 +87,12 @@ pub struct NewFile<'a> {
 /// Which users, besides root and the worker's own, may enter a task's directory on the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FileAccess {
-    /// No other user, because the task sees its files through its own mount.
+    /// Only root and the worker's user may enter the task's directory. The task sees its files through its own mount.
     Task,
-    /// No other user, because the files are mounted into a container. Only containers can have files at absolute paths.
+    /// Only root and the worker's user may enter the task's directory, which is mounted into a container. Only
+    /// containers can have files at absolute paths.
     Container,
-    /// Also the files' owners and groups, because programs on the host read the files directly by their path.
+    /// The files' owners and groups may enter the task's directory too, because programs on the host read them by path.
     Host,
 }
 
@@ -139,8 +140,8 @@ pub trait Files: Send + Sync {
     /// The path on the host that contains the files of all tasks, if there is one. Tasks must not see it.
     fn secrets_root(&self) -> Option<PathBuf>;
 
-    /// Writes a complete set and then makes it visible in one step. Calls `on_written` for each newly written file,
-    /// before the set is visible. The previous set stays until it is erased.
+    /// Writes all of the task's `files` into a new directory (a *set*), and then switches the task to it in one step.
+    /// Calls `on_written` for each newly written file, before the switch. The previous set stays until it is erased.
     ///
     /// After an error, the previous set is still visible. Nothing of the new set is left, unless the error is
     /// [`FilesError::Abandoned`].
@@ -170,16 +171,17 @@ pub trait Files: Send + Sync {
         Err(FilesError::io(action)(Errno::STALE))
     }
 
-    /// Whether another process has this file of a set open or mapped into memory.
+    /// Whether another process has the file `target`, in the task's directory `set`, open or mapped into memory.
     fn is_open(&self, task: &TaskId, set: &SetName, target: &Target) -> bool;
 
-    /// Overwrites and removes files of any set. Missing files count as erased. Needs no free memory.
+    /// Overwrites and removes the `targets` in the task's directory `set`, whether or not the task currently sees that
+    /// directory. Missing files count as erased. Works even if the tmpfs is full.
     fn erase_files(&self, task: &TaskId, set: &SetName, targets: &[Target]) -> Result<(), FilesError>;
 
-    /// Overwrites and removes a whole set, including files that other sets link to.
+    /// Overwrites and removes the task's directory `set`, including files to which its newer directories still link.
     fn erase_set(&self, task: &TaskId, set: &SetName) -> Result<(), FilesError>;
 
-    /// Overwrites and removes all sets of a task, and its record.
+    /// Overwrites and removes all secret files of a task, current and old, and the state saved for a worker restart.
     fn erase_task(&self, task: &TaskId) -> Result<(), FilesError>;
 
     /// Whether task records are saved. A record lets a restarted worker adopt a task that is still running. If this is
@@ -189,7 +191,7 @@ pub trait Files: Send + Sync {
     /// Atomically replaces the task's record, the data from which a restarted worker can adopt the task.
     fn write_record(&self, task: &TaskId, record: &[u8]) -> Result<(), FilesError>;
 
-    /// Removes the record of a task. This succeeds if there is no record, and needs no free memory.
+    /// Removes the state saved for adopting the task after a worker restart, if any. Works even if the tmpfs is full.
     fn remove_record(&self, task: &TaskId) -> Result<(), FilesError>;
 
     /// Lists the tasks for which a record was saved, so that a restarted worker can adopt them. If a task's record or

@@ -19,7 +19,8 @@ const OWNER: &str = "owner";
 /// The most that is read of a record. Even a task with the maximum number of files has a smaller one.
 const RECORD_BYTES_MAX: u64 = 32 << 20;
 
-/// Replaces the record in one step, and links the task to `owner`, the state directory of its daemon.
+/// Atomically replaces the task's record, from which a restarted worker adopts the task. Also creates a symlink in
+/// `task_dir` to `owner`, the state directory of the daemon.
 pub(super) fn write(task_dir: &OwnedFd, owner: &Path, record: &[u8]) -> Result<()> {
     match symlinkat(owner, task_dir, OWNER) {
         Ok(()) | Err(Errno::EXIST) => {}
@@ -65,8 +66,8 @@ pub(super) fn visible_set(secrets: &OwnedFd, link: &str) -> Option<SetName> {
     link_target.into_string().ok().map(SetName)
 }
 
-/// Lists every set, with the paths of its files. Each entry of `secrets` that is not a symlink must be the directory of
-/// a set. Any other file cannot be opened as a directory, and is an error.
+/// Lists the subdirectories of `secrets`, each of which holds one generation (*set*) of a task's files, with the paths
+/// of the files in them. Symlinks are skipped, and any other entry that is not a directory is an error.
 pub(super) fn list_sets(secrets: &OwnedFd) -> Result<BTreeMap<SetName, BTreeSet<String>>> {
     let mut sets = BTreeMap::new();
     for (name, kind) in open_beneath::entries(secrets)? {

@@ -125,7 +125,7 @@ fn lock_first_usable(locations: &[RootLocation]) -> Result<Root, RootError> {
     Err(RootError::NoLocation { tried: failures.join("; ") })
 }
 
-/// The possible locations for `node`, in order of preference.
+/// The directories in which `node` could keep its secret files, in order of preference.
 fn locations(node: &str) -> Vec<RootLocation> {
     let runtime_dir = std::env::var_os("XDG_RUNTIME_DIR").map(PathBuf::from);
     locations_of(geteuid().as_raw(), runtime_dir.as_deref(), node)
@@ -226,8 +226,8 @@ fn short_reason(error: &RootError) -> String {
     }
 }
 
-/// Erases the roots that killed workers have left at and next to `path`, which is a possible location for `node`.
-/// `has_own_tmpfs` says whether each worker there mounts a tmpfs of its own.
+/// Erases the secrets directories that killed workers have left at `path` and beside it in the same parent directory.
+/// `path` is where `node` could keep its own. `has_own_tmpfs` says whether each worker there mounts a tmpfs of its own.
 fn wipe_abandoned_roots(path: &Path, node: &str, has_own_tmpfs: bool) {
     let Some(parent) = path.parent() else { return };
     let Some(name) = path.file_name().and_then(|name| name.to_str()) else { return };

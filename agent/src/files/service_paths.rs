@@ -26,7 +26,7 @@ use super::WORLD_READ_WRITE;
 const SERVICES: &str = "..services";
 const TASK: &str = "task";
 const NEXT_TASK: &str = "task.next";
-/// The modes of a directory that other users may, or may not, pass through.
+/// Directory modes: `OPEN` lets other users reach the files inside, and `CLOSED` does not.
 const OPEN: u32 = 0o711;
 const CLOSED: u32 = 0o700;
 /// The hidden command with which `wardroom-files@.service` waits for the path of a service.
@@ -40,7 +40,7 @@ pub enum ServicePathError {
     Update { path: PathBuf, source: io::Error },
 }
 
-/// The directory with the paths of all services of one worker.
+/// Manages a directory with one stable symlink per service, which leads to the secret files of its current task.
 #[derive(Debug)]
 pub struct ServicePaths {
     base_dir: PathBuf,
@@ -83,7 +83,8 @@ impl ServicePaths {
         fs::read_link(self.base_dir.join(link_target(service))).ok()
     }
 
-    /// Registers an adopted task. Unlike with [`Self::add`], a path that points to another task stays as it is.
+    /// Registers a task that has survived a restart of the worker. Points the service's stable symlink at the task's
+    /// `directory`, unless it already points to another task.
     pub(crate) fn adopt(self: &Arc<Self>, service: &str, directory: &Path) -> Result<ServicePath, ServicePathError> {
         if self.current_target(service).is_none_or(|current| current == directory) {
             return self.add(service, directory);
@@ -156,12 +157,13 @@ impl ServicePath {
         std::mem::forget(self);
     }
 
-    /// Whether the service's path points to this task.
+    /// Whether the service's stable symlink points to this task's secrets directory.
     pub(crate) fn is_current(&self) -> bool {
         self.paths.task_dirs.lock().get(&self.service).and_then(|dirs| dirs.last()) == Some(&self.directory)
     }
 
-    /// The directory of the task to which the path will point once this task is gone.
+    /// The secrets directory of another task of the service, to which the service's stable symlink will point once this
+    /// task is gone.
     pub(crate) fn successor(&self) -> Option<PathBuf> {
         let task_dirs = self.paths.task_dirs.lock();
         task_dirs.get(&self.service)?.iter().rfind(|directory| **directory != self.directory).cloned()
@@ -257,8 +259,8 @@ fn file_modes(directory: &Path) -> io::Result<Vec<u32>> {
     Ok(modes)
 }
 
-/// Waits for the path of a service if `args` request it. `args` are the arguments of the process, beginning with its
-/// own name.
+/// If this process was started with the hidden subcommand `WAIT_COMMAND`, waits until a service's symlink to its secret
+/// files exists, and returns an exit code. `args` begin with the program's own name.
 #[expect(clippy::print_stderr, reason = "systemd writes it to the journal")]
 pub fn wait_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let mut args = args.into_iter().skip(1);

@@ -39,12 +39,12 @@ const VALUE_BYTES_MAX: u64 = 1 << 20;
 pub struct TmpfsFiles {
     root: Root,
     next_set_number: AtomicU64,
-    /// The state directory of the daemon whose next run adopts the tasks.
+    /// The daemon's state directory, if the tasks are to survive a restart of that daemon.
     owner: Option<PathBuf>,
 }
 
 impl TmpfsFiles {
-    /// Does not change existing files. [`Files::wipe`] removes those of an earlier run.
+    /// Creates the store, and leaves any files in `root` as they are. [`Files::wipe`] removes those of an earlier run.
     pub fn new(root: Root) -> Self {
         Self { root, next_set_number: AtomicU64::new(1), owner: None }
     }
@@ -124,7 +124,8 @@ enum DirectoryAccess {
 }
 
 impl DirectoryAccess {
-    /// Chooses the access that lets the readers of the `files` in, but exposes no world-readable file to other users.
+    /// Chooses who may enter the task's directory: the programs that need the `files` should get in, but not all users
+    /// if one of the files is world-readable or world-writable.
     fn for_files(file_access: FileAccess, files: &[NewFile<'_>]) -> Self {
         // Other users need to enter the directory only if programs on the host read the files by their path.
         if file_access != FileAccess::Host {
@@ -362,8 +363,8 @@ fn read_whole(file: &File) -> rustix::io::Result<SecretBytes> {
     Ok(bytes)
 }
 
-/// Makes `set` the visible one. New names are linked first, but point nowhere until the final rename, which switches
-/// all targets at once.
+/// Switches the task to the files in the directory `set`. First creates a symlink in `secrets` for each new name. These
+/// dangle until a final rename switches all files at once.
 fn make_visible(secrets: &OwnedFd, set: &SetName, files: &[NewFile<'_>]) -> Result<(), FilesError> {
     let mut visible_names: BTreeSet<&str> = files.iter().map(|file| file.target.first_component()).collect();
     // Most images link `/var/run` to `/run`. A container then looks for the target `/var/run/secrets/NAME` at the top
@@ -391,7 +392,7 @@ fn make_visible(secrets: &OwnedFd, set: &SetName, files: &[NewFile<'_>]) -> Resu
         .map_err(FilesError::io("switch to the new set"))
 }
 
-/// Links `name` at the top of `set` to the file or directory with the absolute target `/var/run/secrets/NAME`.
+/// Creates the symlink `name` in the directory `set`, pointing to where `/var/run/secrets/NAME` is stored in it.
 fn link_var_run_name(secrets: &OwnedFd, set: &SetName, name: &str) -> rustix::io::Result<()> {
     let set_dir = open_beneath::directory(secrets, &set.0)?;
     symlinkat(format!("{ABSOLUTE_DIR}{VAR_RUN_SECRETS}/{name}"), set_dir, name)

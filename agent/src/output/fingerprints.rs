@@ -44,7 +44,7 @@ pub(crate) struct SavedFingerprints {
 }
 
 impl Fingerprints {
-    /// Adds the fingerprints of `texts`, and drops the oldest ones if there are too many.
+    /// Stores a hash (fingerprint) of each secret string in `texts`, and drops the oldest hashes if there are too many.
     pub(super) fn remember(&mut self, texts: &[SecretBytes]) {
         self.add(texts);
         while self.history.len() > FINGERPRINTS_MAX {
@@ -109,8 +109,8 @@ impl Fingerprints {
         }
     }
 
-    /// Returns the start and the end of each remembered text in `line`. For each length, a window of that length slides
-    /// over the line, and its fingerprint is updated byte by byte.
+    /// Returns the start and the end of each former secret value in `line`. For each stored length, a window of that
+    /// length slides over the line, and its hash (fingerprint) is updated byte by byte.
     pub(super) fn find_in(&self, line: &[u8]) -> Vec<(usize, usize)> {
         let mut matches = Vec::new();
         for (&length, same_length) in self.by_length.range(..=line.len()) {

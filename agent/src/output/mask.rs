@@ -39,7 +39,7 @@ enum Searcher {
 #[derive(Default)]
 pub(super) struct Mask {
     pub(super) values: BTreeMap<VersionId, Arc<Value>>,
-    /// The searcher for `values`. It is reset when they change, and rebuilt when the next line needs it.
+    /// Finds the current secret `values` in a line. It is reset when they change, and rebuilt for the next line.
     searcher: Option<Searcher>,
     /// The fingerprints of the values that the task had earlier.
     former: Fingerprints,

@@ -44,7 +44,7 @@ pub fn excerpt(output: &[u8], values: impl Iterator<Item = SecretBytes>) -> Stri
     masked_excerpt(output, values.map(|bytes| Arc::new(Value { bytes, ..Value::default() })))
 }
 
-/// Like [`excerpt`], for values that the worker already holds.
+/// Returns the end of a program's `output` as one line, with the secret `values` masked.
 pub(crate) fn masked_excerpt(output: &[u8], values: impl Iterator<Item = Arc<Value>>) -> String {
     let values_by_id = values.enumerate().map(|(index, value)| (VersionId::new(index.to_string()), value));
     let log = Log::default();

@@ -9,7 +9,7 @@ use wardroom_keys::SecretBytes;
 
 const LINES_MAX: usize = 4096;
 const BYTES_MAX: usize = 256 * 1024;
-/// The overhead of a line in addition to its text.
+/// The bytes that each line counts towards a log's size limit, in addition to its text.
 const LINE_OVERHEAD_BYTES: usize = 32;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -18,7 +18,7 @@ pub enum Stream {
     Error,
 }
 
-/// One masked line. Its text is wiped when the last copy is dropped.
+/// One line of a task's output, with secret values masked. Its text is wiped when the last clone is dropped.
 #[derive(Clone)]
 pub struct Line {
     pub at_ms: i64,

@@ -63,7 +63,8 @@ impl EventThread {
         Ok(Self { shared })
     }
 
-    /// Starts watching a file for reads, and reports the status `initial` for each of the `keys`.
+    /// Starts watching a file for reads, and reports its `initial` read status to the managers under each of the
+    /// `keys`: one for the file itself and, for a template, one for each secret in it.
     ///
     /// If the file cannot be watched, nothing is reported. The managers take that to mean that its readers are unknown.
     pub(super) fn watch(&self, file: BorrowedFd<'_>, keys: Vec<ReceiptKey>, readers: &Arc<Readers>, initial: Reading) {

@@ -95,7 +95,8 @@ impl TargetReads {
         self.is_read && *version == self.current
     }
 
-    /// The process whose exit may make the current version count as read.
+    /// A process that still holds an outdated version of the secret, and so keeps the current one from counting as
+    /// read.
     pub(super) fn outdated_process(&self) -> Option<Process> {
         self.outdated_process
     }

@@ -55,7 +55,7 @@ impl From<&ReceiptKey> for TargetKey {
 pub(super) enum Opening {
     /// The event told us nothing new, for example because the same process has read this version before.
     Repeated,
-    /// The opening is new. It may or may not lead to reports for the managers.
+    /// The event told us something new. Holds the resulting read reports for the managers, which may be none.
     New(Vec<Report>),
 }
 
@@ -132,8 +132,8 @@ impl WatchedFiles {
         file.keys.iter().any(|key| self.targets.get(&key.into()).is_some_and(TargetReads::needs_process_search))
     }
 
-    /// Records that a process has opened a file, and returns the reports that follow. `reader` is `None` if the process
-    /// is unknown or has ended. A version is reported as read once no process of the task has another version.
+    /// Records that a process has opened a file, and returns what to tell the managers about it. `reader` is `None` if
+    /// the process is unknown or has ended. A version is reported as read once no process of the task has another one.
     pub(super) fn record_opening(
         &mut self,
         id: FileId,
@@ -179,7 +179,8 @@ impl WatchedFiles {
         if is_new { Opening::New(reports) } else { Opening::Repeated }
     }
 
-    /// The processes whose exit may make a version count as read.
+    /// For each secret file, a process that still holds an outdated version, if one was found. Until it exits or reads
+    /// the file again, the current version is not reported as read.
     pub(super) fn awaited_processes(&self) -> BTreeSet<Process> {
         self.targets.values().filter_map(TargetReads::outdated_process).collect()
     }
@@ -214,8 +215,8 @@ fn reading_to_report(reads: &TargetReads, now: Instant) -> Reading {
 }
 
 impl Readers {
-    /// Resolves an `Unsure` opener where possible. An `Other` opener during a session is remembered as evidence that
-    /// sessions read the files.
+    /// Decides who has opened a file if the process could not be identified (`Unsure`). Also notes whether health
+    /// checks or `exec` sessions read the files, which is assumed once an `Other` opener is seen while one runs.
     ///
     /// If no health check or `exec` session is running, an unidentified process must be the task's program. If one is
     /// running, and sessions have been seen reading the files before, the opener counts as that session. Otherwise the

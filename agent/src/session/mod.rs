@@ -152,7 +152,8 @@ pub struct Instructions {
 }
 
 impl Instructions {
-    /// Applies a message to a node whose certificate has `role`. Returns whether anything changed.
+    /// Updates these instructions from the leader's `message`, and returns whether they have changed. `role` is the
+    /// role in this node's current certificate.
     pub(crate) fn apply(&mut self, message: &SessionMessage, role: Role) -> bool {
         let before = self.clone();
         let desired_role = match message.desired_role() {
@@ -235,7 +236,8 @@ impl SessionKeeper {
         }
     }
 
-    /// Asks the manager at `address` for a session. If it is not the leader, the connection is kept for the next try.
+    /// Asks the manager at `address` for a session. If that manager is not the leader, the connection is kept in case
+    /// we ask it again.
     async fn open(&self, address: &str) -> Result<OpenSession, SessionEnd> {
         let existing_channel = self.follower_channels.lock().remove(address);
         let channel = match existing_channel {
@@ -334,7 +336,8 @@ impl SessionKeeper {
         self.instructions.send_if_modified(|instructions| instructions.apply(message, role));
     }
 
-    /// Decrypts each message of assignments and passes it to the worker. Ends the session if a lease has expired.
+    /// Decrypts each message of assignments and passes it to the worker. Ends the session if a secret value was erased
+    /// because its lease expired, since only a new session makes the leader send that value again.
     async fn receive_assignments(
         &self,
         mut assignments: Streaming<AssignmentsMessage>,

@@ -1,5 +1,5 @@
-//! Converts the dispatcher's messages into this worker's types, and decrypts the values in them. No other file decrypts
-//! them, so values stay encrypted in messages and network buffers.
+//! Converts the leader's assignment messages into this worker's types, and decrypts the secret values in them. No other
+//! file decrypts those values, so they stay encrypted in messages and network buffers.
 
 use std::cmp::Ordering;
 use std::sync::Arc;
@@ -15,7 +15,8 @@ use crate::values::{Driver, Value};
 
 /// Reads one stream of assignments, whose values are encrypted for this stream only.
 pub(crate) struct AssignmentsReader {
-    /// This worker's half of the key agreement. It is used up when the first message brings the leader's half.
+    /// This worker's side of the key exchange that sets up the encryption of secret values. It is `None` once the
+    /// leader's first message has brought the leader's public key.
     offer: Option<TransitOffer>,
     decryptor: Option<TransitDecryptor>,
 }

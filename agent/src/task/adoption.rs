@@ -83,8 +83,8 @@ impl RecordKeeper {
         }
     }
 
-    /// Returns `None` if the task must not be adopted, because one of its files has a lease, could not be erased, or is
-    /// not reported as present.
+    /// Collects the state that a restarted worker needs to adopt (take over) this task. Returns `None` if the task must
+    /// not be adopted, because one of its files has a lease, could not be erased, or is not reported as present.
     fn build_record(&self, files: &FileKeeper, report: &TaskReport, unsignalled: &BTreeSet<String>) -> Option<Record> {
         let TaskContext { task, shared, reads, log } = &*self.context;
         let existing_files = files.sets().existing_files();

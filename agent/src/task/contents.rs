@@ -140,8 +140,8 @@ impl Content {
 
     /// Returns the expanded text of a template if that text must be masked in the task's log.
     ///
-    /// A secret's template is always masked. A config's is masked only if it contains a secret in altered form, such as
-    /// base64. A secret that appears literally is masked anyway.
+    /// That is always so if the template is itself a secret. If it is a config, it is so only if the text contains a
+    /// secret in altered form, such as base64, because the log masks literal secret values anyway.
     pub(super) fn text_to_mask(&self) -> Option<Arc<Value>> {
         let expanded = self.expanded.as_ref()?;
         if self.file.is_config && !self.has_transformed_secret(expanded) {

@@ -220,8 +220,8 @@ impl FileKeeper {
         outcome
     }
 
-    /// Ends the work on an assignment: sends the receipts of the files that it has removed or assigned again, and tells
-    /// the outbox that the task's files have stopped changing.
+    /// Call this after applying an assignment. Reports the files that it has removed as erased, and those that it has
+    /// assigned again as present. Then notes that the task's files have stopped changing.
     pub(super) fn send_remaining_receipts(&mut self) {
         self.send_withdrawn_receipts();
         self.receipts.end_file_change();
@@ -234,7 +234,7 @@ impl FileKeeper {
         }
     }
 
-    /// Sends a failed receipt for each template among `files` that was not written because it lacks a value.
+    /// Reports each template among `files` as failed that was not written because the task has lost a secret it needs.
     fn report_withheld_templates(&mut self, files: &[AssignedFile]) {
         for withheld in self.sets.withheld() {
             if files.contains(&withheld.file) {
@@ -308,7 +308,8 @@ impl FileKeeper {
         }
     }
 
-    /// Erases all files, then reports the end of the task, and then sends the receipts of the files.
+    /// Erases all files of the task. Reports to the managers first that the task has ended, and then for each file
+    /// whether it was erased.
     pub(super) fn erase_all_and_report_end(&mut self, end: &TaskEnd) {
         // Files whose leases have expired will not be written again, so they must no longer hold back the inventory.
         self.receipts.expired_files = Vec::new();

@@ -139,7 +139,7 @@ struct ReadBack {
 
 /// The result of erasing several files, some of which may have failed.
 pub(super) struct Erasure {
-    /// The files that are now completely gone. This includes the secrets that erased templates had inserted.
+    /// The files of which no copy is left. A secret whose value was part of an erased template counts as a file here.
     pub(super) erased_files: Vec<AssignedFile>,
     pub(super) error: Option<FilesError>,
 }
@@ -338,8 +338,8 @@ impl FileSets {
         Ok(PlannedFile { target, content, stored })
     }
 
-    /// Returns the visible file at `target` if it needs no change: it has the right version, owner, mode, bytes and
-    /// inputs, and nobody has modified it.
+    /// Returns the file that the task now sees at `target`, if it can be reused for `content`: it has the same version,
+    /// owner, mode and bytes (for a template, also the same inserted secrets), and nobody has modified it.
     fn find_unchanged_file(&self, target: &Target, content: &Content) -> Option<StoredFile> {
         let file = &content.file;
         let inputs = content.inputs();
@@ -392,10 +392,10 @@ impl FileSets {
         self.replaced_sets.push((set.clone(), now));
     }
 
-    /// Records that the task now sees `set` with `new_files`, and schedules the erasure of all other files.
+    /// Records that the task now sees the directory `set` with `new_files`, and schedules the erasure of older files.
     ///
-    /// An old file that was merely replaced gets a grace period. It is due at once if `new_files` has nothing at its
-    /// target or, for a template, at the target of a secret that the template has inserted.
+    /// An old file gets a grace period if a new one has taken its path. It gets none if the task has lost that path or,
+    /// for a template, the path of a secret whose value the template contains.
     fn replace_visible_set(&mut self, set: SetName, new_files: Vec<StoredFile>) {
         let now = Instant::now();
         let erase_at = now + self.timings.swap_grace;
@@ -430,8 +430,8 @@ impl FileSets {
         file_times.chain(set_times).min()
     }
 
-    /// Erases the files of removed targets, and the replaced files whose grace period has ended. A replaced file that a
-    /// program has open stays, unless the managers have withdrawn it.
+    /// Erases the files that are already marked for erasure, and the replaced files whose grace period has ended. A
+    /// replaced file that a program has open stays, unless the managers have demanded its erasure.
     pub(super) fn erase_due(&mut self) -> Erasure {
         let now = Instant::now();
         for stored in &mut self.stored {
@@ -505,8 +505,8 @@ impl FileSets {
         unerased.map(|stored| stored.file.clone()).collect()
     }
 
-    /// Erases the files in [`Stage::Erasing`] whose attempt is due, and then the replaced sets that are empty and due.
-    /// Whatever cannot be erased stays listed, and is retried later.
+    /// Erases the files in [`Stage::Erasing`] whose `retry_at` has passed. Then removes the task's old directories that
+    /// hold no files and whose grace period is over. Whatever cannot be erased stays listed, and is retried later.
     fn erase_marked_files(&mut self) -> Erasure {
         let files_before = self.existing_files_by_key();
         let now = Instant::now();

@@ -1,4 +1,4 @@
-//! Runs one task through its states: completes its files, runs its workload, erases the files and reports the end.
+//! Runs one task through its states: writes its secret files, runs its workload, erases the files and reports the end.
 //!
 //! The files are always erased and reported, however the workload ended. After a panic, the workload is removed, and
 //! erasing and reporting are retried until they succeed. If the `TaskRunner` is dropped because the runtime shuts down,

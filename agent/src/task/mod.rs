@@ -176,8 +176,8 @@ pub(crate) struct EarlierTasks {
 }
 
 impl Task {
-    /// Starts a newly assigned task in the background. If a previous instance with the same id is still erasing its
-    /// files, the task first waits for that.
+    /// Starts a newly assigned task in the background. If the task was unassigned and assigned again, it first waits
+    /// until the files from its previous assignment are erased.
     pub(crate) fn spawn(assignment: AssignedTask, earlier: EarlierTasks, shared: Shared) -> Self {
         let (task, orders) = Self::with_first_order(&assignment);
         let withdrawn = Arc::clone(&task.withdrawn);
@@ -218,7 +218,8 @@ impl Task {
         (id, task)
     }
 
-    /// Creates the handle, and the receiver through which the task gets its orders.
+    /// Creates the worker's handle to a task, and the channel on which the task receives assignments, `assignment`
+    /// first.
     fn with_first_order(assignment: &AssignedTask) -> (Self, watch::Receiver<Order>) {
         let (sender, receiver) = watch::channel(Some(assignment.clone()));
         let task = Self {
@@ -266,7 +267,7 @@ impl Task {
         self.orders.send_replace(order);
     }
 
-    /// Whether the task's background work is over, as described at [`Self::finished`].
+    /// Whether the future that runs this task has ended. Usually the task's files are then erased.
     pub(crate) fn is_finished(&self) -> bool {
         self.orders.is_closed()
     }

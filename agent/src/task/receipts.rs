@@ -172,7 +172,8 @@ impl Receipts {
         self.outbox.change(|ledger| ledger.queue_receipt(receipt));
     }
 
-    /// Stores `receipt` as the last one of its file, which then no longer has to be reported as present again.
+    /// Stores `receipt` as the latest report sent about its file. If the file was waiting to be reported as present a
+    /// second time, this receipt takes the place of that report.
     fn remember(&mut self, receipt: &Receipt) {
         let secret = SecretId::new(receipt.secret_id.clone());
         let key = FileKey { secret, version: receipt.version, target: receipt.target.clone() };

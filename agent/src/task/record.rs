@@ -40,13 +40,13 @@ pub(super) struct Record {
     pub(super) digests: Vec<FileDigest>,
     /// The paths of files that changed while no signal was configured for them, so that the program was not told.
     pub(super) unsignalled: BTreeSet<String>,
-    /// The fingerprints of the values that the task's log masks.
+    /// Hashes of the secret values to mask in the task's log.
     pub(super) mask: SavedFingerprints,
     /// For each file path, which processes have read which versions.
     pub(super) reads: BTreeMap<String, SavedReads>,
 }
 
-/// The stored form of a task's `FileSets`.
+/// Which secret files a task has on tmpfs, as saved for a restart of the worker. This is the stored form of `FileSets`.
 #[derive(Serialize, Deserialize)]
 pub(super) struct SavedSets {
     pub(super) assigned: Vec<AssignedFile>,

@@ -380,7 +380,8 @@ impl<'a> Supervisor<'a> {
         WorkloadOutcome::Ended(end)
     }
 
-    /// Removes the task's record so that it is not adopted, stops the workload, and returns its exit code.
+    /// Stops the workload and returns its exit code. First deletes the task's saved state, so that a restarted worker
+    /// does not try to take the task over.
     async fn stop(&mut self) -> i32 {
         self.record.remove();
         let grace = match self.context.task.run.stop_grace_ms {

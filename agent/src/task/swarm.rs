@@ -52,8 +52,9 @@ impl<'a> SwarmTask<'a> {
         Ok(TaskEnd::shutdown())
     }
 
-    /// Publishes the files of `assignment`, and keeps them in sync with the Swarm. Returns the end of the task if
-    /// syncing cannot continue, or `None` if the caller must start again with the latest order.
+    /// Writes the files of `assignment` on this node, and keeps their copies in the Docker Swarm up to date. Returns
+    /// how the task ends if syncing cannot continue, or `None` if the caller must start over with the latest
+    /// assignment.
     async fn sync(
         &mut self,
         executor: &dyn Executor,
@@ -160,7 +161,8 @@ fn swarm_report(status: &SyncStatus) -> Option<SwarmReport> {
     Some(SwarmReport { syncing: syncing.collect(), ..report })
 }
 
-/// The message of a task that is syncing. It names the first file that is waiting, and what that file is waiting for.
+/// The status message of a task that is copying secrets into a Docker Swarm. It names the first of the `files` for
+/// which `status` gives a reason for the delay, and that reason.
 fn syncing_message(status: &SyncStatus, files: &[AssignedFile]) -> String {
     for file in files {
         if let Some(progress) = status.syncing.get(&file.secret.to_string())

@@ -389,8 +389,8 @@ impl Engine {
         Ok(format!("/v{version}{path}"))
     }
 
-    /// Returns the API version for requests about containers, on an engine whose newest version is too new for them. It
-    /// asks the engine for the oldest version that it accepts, because the choice cannot go below that.
+    /// Chooses the API version for requests about containers, on an engine whose newest version is later than 1.47.
+    /// Asks the engine for the oldest version that it accepts, and returns that or 1.47, whichever is later.
     async fn negotiate_container_api_version(&self) -> Result<String, EngineError> {
         let (response, _) = self.exchange(Method::GET, "/version", Vec::new(), Vec::new()).await?;
         let versions: Versions = json::read(&parse_json(&read_body(response).await?));

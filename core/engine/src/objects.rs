@@ -51,7 +51,7 @@ impl SwarmInfo {
     }
 }
 
-/// One entry in a list of containers, images or networks. Only the entries of networks have a name.
+/// One entry in the engine's list of containers, images or networks. `name` is set only for networks.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "PascalCase")]
 pub struct Summary {

@@ -16,14 +16,16 @@ use super::budget::{Budget, value_size};
 /// The name of the template function that subtracts a number of steps from the budget.
 const CHARGE_STEPS: &str = "#steps";
 
-/// The template functions that subtract the size of a value from the budget, and return the value.
+/// The kinds of calls that we insert into a template to limit its work. Each subtracts the size of a value from the
+/// template's budget of bytes, and returns the value.
 #[derive(Clone, Copy, PartialEq)]
 enum ValueCharge {
-    /// Charges for any value.
+    /// Subtracts the value's size from the template's budget, whatever its type.
     AnyValue,
-    /// Charges for any value, and fails if it is a binary string.
+    /// Subtracts the value's size from the template's budget, and fails for a string that holds binary data.
     AnyExceptBinary,
-    /// Works like `AnyExceptBinary` for a string. Any other value costs nothing.
+    /// Subtracts the size of a string from the template's budget, and fails if it holds binary data. Values of other
+    /// types cost nothing.
     OnlyIfText,
 }
 
@@ -37,9 +39,10 @@ impl ValueCharge {
     }
 }
 
-/// How many steps are charged for entering a list of nodes, such as the body of a loop, and for calling a function.
+/// How many steps of a template's work limit it costs to call a function, or to enter a block such as a loop's body.
 const CALL_STEPS: usize = 4;
-/// Looking up a name costs one step, plus one step for each time that this many bytes fit into the name.
+/// Looking up a variable, field or other name costs a template one step of its work limit, plus one for every this many
+/// bytes of the name.
 const NAME_BYTES_PER_STEP: usize = 64;
 /// The template functions that may be given a binary value. Inside a template, the bytes of such a value are escaped
 /// (see `binary`), which would make other functions, such as `len`, return wrong results.

@@ -144,7 +144,8 @@ pub(super) async fn create_image(
     image_id
 }
 
-/// Creates the links in `container`, saves it as an image with these `labels`, and returns the id of the image.
+/// Creates a symlink to a secret file at each of the `paths` in `container`, saves the container as an image with these
+/// `labels`, and returns the id of the image.
 async fn commit_with_links(
     docker: &Docker,
     container: &str,

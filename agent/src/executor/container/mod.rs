@@ -71,7 +71,7 @@ impl Containers {
         Self { engine, labels: Labels::new(cluster, node), info: OnceCell::new() }
     }
 
-    /// Protects the containers of these tasks of an earlier run from being removed.
+    /// Keeps the cleanup from removing the containers of `tasks`, which the worker takes over after its restart.
     #[must_use]
     pub(crate) fn adopting(mut self, tasks: &BTreeSet<TaskId>) -> Self {
         self.labels.adopted.clone_from(tasks);

@@ -63,7 +63,7 @@ pub(crate) struct Config {
     pub(crate) cmd: Vec<String>,
     pub(crate) entrypoint: Vec<String>,
     pub(crate) stop_signal: String,
-    /// The grace period in seconds.
+    /// How many seconds the container gets to stop before it is killed.
     #[serde(deserialize_with = "json::optional")]
     pub(crate) stop_timeout: Option<u64>,
     pub(crate) healthcheck: Healthcheck,
@@ -102,7 +102,7 @@ pub(crate) struct InspectedImage {
     pub(crate) config: Config,
 }
 
-/// One line of the answer to a pull.
+/// One line of the engine's response to a request to pull an image.
 #[derive(Default, Deserialize)]
 #[serde(default, rename_all = "camelCase")]
 pub(crate) struct PullMessage {

@@ -20,9 +20,11 @@ use super::remove_container;
 
 /// The hidden subcommand with which the wardroom binary is started as the helper process that removes the container.
 const COMMAND: &str = "internal-remove-container";
-/// The Docker label by which the helper process finds the container. Its value is unique to one run of the command.
+/// The Docker label by which the cleanup process finds the container of a killed `wardroom run`. Its value is unique to
+/// each invocation.
 const RUN_LABEL: &str = "wardroom.run";
-/// How many times the helper looks for the container. Docker may still be creating it when the command is killed.
+/// How many times the cleanup process looks for the container of a killed `wardroom run`. Docker may still be creating
+/// the container at the time of the kill.
 const TRIES: u32 = 60;
 const PAUSE: Duration = Duration::from_millis(500);
 
@@ -45,7 +47,7 @@ impl CleanupHelper {
         Ok(Self { helper: command.spawn()?, run_id })
     }
 
-    /// The labels by which the helper process finds the container.
+    /// The Docker labels to put on the container, so that the cleanup process can find it if this process is killed.
     pub(crate) fn labels(&self) -> Value {
         json!({ RUN_LABEL: self.run_id })
     }
@@ -58,7 +60,8 @@ impl CleanupHelper {
     }
 }
 
-/// Runs the helper process if `args` request it. `args` are the arguments of the process, beginning with its own name.
+/// If this process was started with the hidden subcommand `COMMAND`, waits for the `wardroom run` that started it to
+/// exit, removes its container, and returns an exit code. `args` begin with the program's own name.
 pub(crate) fn remove_if_requested(args: impl IntoIterator<Item = OsString>) -> Option<ExitCode> {
     let mut args = args.into_iter().skip(1).map(|arg| arg.to_string_lossy().into_owned());
     if args.next()? != COMMAND {

@@ -1,4 +1,4 @@
-//! Inspects, signals and removes a single container, for tasks, for the cleanup and for `wardroom run --image`.
+//! Sends the Docker Engine requests that inspect, signal and remove a single container.
 
 use serde_json::Value;
 use wardroom_engine::{Engine as Docker, EngineError, percent_encode};

@@ -153,7 +153,8 @@ impl Container {
         }
     }
 
-    /// Takes over the container of an earlier run, which already has links at the `absolute_paths`.
+    /// Takes over a container that the worker started before its restart. The container already has symlinks to its
+    /// secret files at the `absolute_paths`.
     pub(super) async fn adopt(&mut self, job: &Job, absolute_paths: &[String]) {
         self.networks_in_use = networks::adopt_networks(job).await;
         self.links.extend(absolute_paths.iter().cloned());
@@ -345,7 +346,8 @@ impl Container {
         }
     }
 
-    /// Inspects the container, and stores its health and sessions if it is running, or else how it has ended.
+    /// Inspects the container. If it is running, stores its health status and its `docker exec` sessions. Otherwise
+    /// stores how it has ended.
     async fn read_state(&mut self) -> Result<(), EngineError> {
         let inspected = match inspect(&self.docker, &self.name).await {
             Err(error) if error.is_not_found() => {
@@ -440,7 +442,8 @@ impl Drop for Container {
     }
 }
 
-/// Removes the networks and the image of a container that no longer exists.
+/// Cleans up after a removed container. Removes those of its networks that no other container uses, and the image that
+/// was built only for it, if any.
 async fn release_resources(docker: &Docker, networks_in_use: Vec<String>, image_with_links: Option<String>) {
     networks::release_networks(docker, networks_in_use).await;
     if let Some(image) = image_with_links {

@@ -60,7 +60,7 @@ pub enum Form<O: 'static> {
     /// A fraction, stored in millionths.
     Ratio(Access<O, u32>),
     Permissions(Access<O, u32>),
-    /// One of the given labels, stored as the number of an enum value.
+    /// One of a fixed set of words, such as `pause` or `continue`. The table maps each to the number that is stored.
     Choice(Access<O, i32>, LabelTable),
     Texts(Access<O, Vec<String>>),
     /// A list that has an opposite, as `cap_add` has `cap_drop`. A value that is added to the first list is removed

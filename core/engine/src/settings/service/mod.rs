@@ -22,7 +22,8 @@ const ROW_COUNT: usize = program::ROWS.len() + container::ROWS.len() + deploy::R
 /// All settings of a service, except its name.
 pub const SETTINGS: &[Setting] = &concatenate_sections();
 
-/// Joins the sections into one array. This runs at compile time, where neither iterators nor `for` are available.
+/// Joins the lists of settings in `SECTIONS` into one array. This runs at compile time, where neither iterators nor
+/// `for` are available.
 const fn concatenate_sections() -> [Setting; ROW_COUNT] {
     // An array needs an initial value, so fill it with copies of the first setting. All of them are overwritten below.
     let mut table = [SECTIONS[0][0]; ROW_COUNT];
