@@ -15,7 +15,7 @@ pub enum NodeMessage {
 }
 
 impl NodeMessage {
-    /// Parses a node's status message. Returns `None` for any other message, which is free text for people.
+    /// Parses a node's status message. Returns `None` if it is free text for people, and not one of these variants.
     pub fn parse(message: &str) -> Option<Self> {
         match message {
             LEFT => Some(Self::Left),
@@ -43,7 +43,7 @@ pub struct RunnerHostname<'a> {
 }
 
 impl<'a> RunnerHostname<'a> {
-    /// Returns `None` for the hostname of an ordinary node.
+    /// Parses `OPERATOR on MACHINE`. Returns `None` for any other hostname, such as that of an ordinary node.
     pub fn parse(hostname: &'a str) -> Option<Self> {
         let (operator, machine) = hostname.split_once(" on ")?;
         Some(Self { operator, machine })

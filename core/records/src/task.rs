@@ -21,7 +21,7 @@ pub enum TaskActivity<'a> {
 }
 
 impl<'a> TaskActivity<'a> {
-    /// Parses a task's status message. Returns `None` for any other message, which is free text for people.
+    /// Parses a task's status message. Returns `None` if it is free text for people, and not one of these activities.
     pub fn parse(message: &'a str) -> Option<Self> {
         match message {
             RELOADING => Some(Self::Reloading),

@@ -1,5 +1,5 @@
-//! Defines events, which name the objects that a command has changed. Subscribers read the objects' content from the
-//! state at that index.
+//! Defines events, which name the objects that a command has changed. An event does not contain the object: subscribers
+//! read it from the state that the command has produced.
 
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};

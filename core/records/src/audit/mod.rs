@@ -138,7 +138,7 @@ pub struct Encoded {
     pub detail: String,
 }
 
-/// The action of the record that says that one manager was made the only one, after a restore or a loss of the quorum.
+/// The `action` of the audit record for making one manager the only one, after a restore or a loss of the quorum.
 pub const FORCE_NEW_CLUSTER_ACTION: &str = "cluster.force-new";
 
 /// Whether the actor of a record, such as `admin:ada`, has the role of an admin or an operator.

@@ -1,5 +1,5 @@
-//! Defines the objects and details of the audit records about the unlock key. For each type, `Display` writes the text
-//! that is stored.
+//! Defines the `object` and `detail` fields of the audit records about the unlock key. For each type, `Display` writes
+//! the text that is stored.
 
 use std::fmt;
 
@@ -25,7 +25,8 @@ impl fmt::Display for UnlockEpoch {
 pub struct AutolockTurnedOn {
     /// The sequence number of the new unlock key.
     pub epoch: u32,
-    /// The number of the DEK rotation that started together with the new key. Only some older records contain it.
+    /// The number of the order to replace the managers' data-encryption keys (DEKs) that was given together with the
+    /// new unlock key. Only some older audit records contain it.
     pub dek_order: Option<u64>,
 }
 

@@ -131,7 +131,7 @@ fn with_zero_uses(token: &JoinToken) -> JoinToken {
     JoinToken { uses: 0, ..token.clone() }
 }
 
-/// Checks that a token has a digest and an encrypted secret.
+/// Checks that neither the digest nor the encrypted secret of a join token is left blank.
 fn check_token_is_complete(token: &JoinToken) -> Result<(), Refusal> {
     if token.digest == [0; 32] || token.encrypted_secret.is_empty() { Err(Refusal::TokenInvalid) } else { Ok(()) }
 }

@@ -82,7 +82,7 @@ pub(super) fn insert(transaction: &mut Transaction<'_>, key: FileRecordKey, stat
     transaction.insert(key, file_record);
 }
 
-/// Whether the record's task is live and should have this file or inserted value.
+/// Whether the task in `key` is live and should have that secret version, as a file or inserted into a template.
 pub(super) fn is_needed(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
     transaction.state.tasks().get(&key.task).is_some_and(|task| key.is_needed_by(task))
 }

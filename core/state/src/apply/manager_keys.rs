@@ -92,8 +92,8 @@ fn rotate_unlock_key(
     Ok(())
 }
 
-/// Records that an operator has stored the current unlock key, and orders new DEKs. From now on the managers' disks
-/// need that key. A repeated confirmation changes nothing.
+/// Records that an operator has saved the current unlock key, and orders the managers to replace their data-encryption
+/// keys. From now on their disks need that unlock key. A repeated confirmation changes nothing.
 pub(super) fn confirm_unlock_key(transaction: &mut Transaction<'_>, epoch: u32) -> Result<(), Refusal> {
     let keys = transaction.state.keys();
     let record = match &keys.unlock_key {
@@ -165,8 +165,8 @@ pub(super) fn order_deks_on_demand(transaction: &mut Transaction<'_>) -> Result<
     Ok(())
 }
 
-/// Refuses a new DEK order if too many orders are still waiting for a manager. Unfinished orders are never deleted, so
-/// without a limit the state would keep growing while a manager is down.
+/// Refuses a new order to replace the managers' data-encryption keys (DEKs) if too many earlier orders are unfulfilled.
+/// Those are never deleted, so without a limit the state would keep growing while a manager is down.
 pub(super) fn check_dek_order_limit(state: &State) -> Result<(), Refusal> {
     let unfinished_count = state.keys().unfinished_orders().count();
     if unfinished_count < UNFINISHED_ORDERS_MAX {
@@ -180,8 +180,8 @@ pub(super) fn check_dek_order_limit(state: &State) -> Result<(), Refusal> {
     Err(Refusal::OrdersTooMany { orders: unfinished_count, pending_managers })
 }
 
-/// Orders every manager to switch to a new DEK, and returns the number of the order. This function neither checks the
-/// limit of unfinished orders nor writes an audit record.
+/// Orders every manager to switch to a new data-encryption key (DEK), and returns the number of the order. This neither
+/// checks how many earlier orders are still unfulfilled nor writes an audit record.
 pub(super) fn order_new_deks(transaction: &mut Transaction<'_>, reason: DekOrderReason) -> u64 {
     let number = transaction.state.keys().last_dek_order.saturating_add(1);
     let dek_order = DekOrder {
@@ -289,7 +289,7 @@ pub(super) fn finish_dek_orders_and_prune_keys(transaction: &mut Transaction<'_>
     delete_unneeded_unlock_keys(transaction);
 }
 
-/// Marks the DEK orders that every manager has fulfilled as finished, and audits each.
+/// Marks each order to replace the data-encryption keys as finished, and audits it, if all managers have fulfilled it.
 fn finish_fulfilled_orders(transaction: &mut Transaction<'_>) {
     let unfinished_numbers = transaction.state.keys().unfinished_orders().map(|dek_order| dek_order.number);
     let fulfilled_numbers: Vec<u64> =
@@ -317,7 +317,7 @@ fn describe_finished_order(state: &State, number: u64) -> String {
     shorten(&format!("{}: {}", dek_order.reason, hostnames.join(", ")), 500)
 }
 
-/// Deletes the finished DEK orders beyond the newest [`FINISHED_ORDERS_KEPT`].
+/// Deletes the finished orders to replace the data-encryption keys, except the newest [`FINISHED_ORDERS_KEPT`].
 fn delete_oldest_finished_orders(transaction: &mut Transaction<'_>) {
     let finished_count = transaction.state.keys().dek_orders.iter().filter(|dek_order| dek_order.is_finished()).count();
     let mut surplus_count = finished_count.saturating_sub(FINISHED_ORDERS_KEPT);

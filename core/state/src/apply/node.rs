@@ -320,7 +320,7 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &NodeId, force: bool
     Ok(())
 }
 
-/// Makes the survivor the only manager and removes the others, after a restore or a permanent loss of the quorum.
+/// Makes `survivor` the only manager and removes the other managers, after a restore or a permanent loss of the quorum.
 ///
 /// The removed managers and the workers become suspect machines: they may hold values that this state has no record of.
 pub(super) fn force_new_cluster(transaction: &mut Transaction<'_>, survivor: &Node) -> Result<(), Refusal> {

@@ -286,7 +286,8 @@ fn apply_inventory(transaction: &mut Transaction<'_>, node: &NodeId, receipts: &
     }
 }
 
-/// Marks a file that is missing from the worker's inventory as erased, unless its absence is expected.
+/// Marks a file as erased because the worker's list of all its files omits it. Skips a file that may still be on its
+/// way to the worker, or that the worker has failed to write.
 fn record_missing_file(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     let is_assigned = is_assigned(transaction, key);
     let state = file_state(transaction, key);
@@ -312,7 +313,8 @@ fn record_missing_file(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     }
 }
 
-/// Whether the file is assigned to a live task. A value that a template has inserted never counts as assigned.
+/// Whether a live task should have this file. Always false if `key` refers to a secret value inside an expanded
+/// template, because the leader does not assign those.
 fn is_assigned(transaction: &Transaction<'_>, key: &FileRecordKey) -> bool {
     key.insertion().is_none() && is_needed(transaction, key)
 }
@@ -404,7 +406,7 @@ pub(super) fn apply_reads(transaction: &mut Transaction<'_>, node: &NodeId, read
     }
 }
 
-/// Whether a worker's report about the reading of a file should replace what is recorded.
+/// Whether a worker's report about whether and when a program has read a file should replace what is recorded.
 ///
 /// Normally the time of the first read is kept, and later reports are ignored. The exception is a program that has read
 /// another version at the same path in between, as happens when a rotation is rolled back. The new time then shows

@@ -42,8 +42,8 @@ pub(super) fn apply(
     }
 }
 
-/// Revokes like [`apply`], and orders every manager to replace its DEK, which makes the value unreadable in old log
-/// entries and snapshots.
+/// Revokes like [`apply`], and orders every manager to replace the key that encrypts its disk (DEK), which makes the
+/// secret's value unreadable in old log entries and snapshots.
 pub(super) fn shred(
     transaction: &mut Transaction<'_>,
     id: &SecretId,

@@ -215,8 +215,8 @@ fn check_transition(state: &State, rotation: &Rotation, to: RotationPhase) -> Re
     }
 }
 
-/// Checks that every task in the rotation has proved that it has the new version. The tasks are counted here from the
-/// file records, because the numbers that the leader proposed may be out of date.
+/// Checks that every task in the rotation has proved that it has the new version. The tasks are counted again here,
+/// because the counts in the leader's command may be out of date.
 fn check_all_tasks_verified(state: &State, rotation: &Rotation) -> Result<(), Refusal> {
     let progress = state.rotation_progress(rotation);
     let tasks = progress.iter().map(|service| service.tasks).sum();

@@ -84,7 +84,7 @@ fn delete_expired_runner_records(transaction: &mut Transaction<'_>) {
     }
 }
 
-/// Sets whether the cluster allows runners. Does nothing before format 5.
+/// Sets whether runners (short-lived workers such as CI jobs) may join the cluster. Does nothing before format 5.
 pub(super) fn allow(transaction: &mut Transaction<'_>, allowed: bool) {
     let was_allowed = !transaction.state.refuses_runners();
     if !transaction.state.supports(Feature::RUNNERS) || was_allowed == allowed {

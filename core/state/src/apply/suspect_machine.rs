@@ -77,7 +77,8 @@ pub(super) fn backfill(transaction: &mut Transaction<'_>) {
     }
 }
 
-/// Creates or replaces the record of a suspect machine. Does nothing before format 7.
+/// Records that a machine may hold secret values that no file record lists, replacing any earlier such record of the
+/// machine. Does nothing before format 7.
 fn add(transaction: &mut Transaction<'_>, id: &NodeId, hostname: String, since_ms: i64, suspicion: Suspicion) {
     if transaction.state.supports(Feature::SUSPECT_MACHINES) {
         store(transaction, id, Some(SuspectMachine { hostname, since_ms, suspicion, written_off: BTreeSet::new() }));
@@ -100,10 +101,10 @@ pub(super) fn note_departure(transaction: &mut Transaction<'_>, id: &NodeId) {
     }
 }
 
-/// Narrows or clears the suspicion against a worker after a restore, now that it has listed all its `files`.
+/// After a restore from a backup, compares the list of all `files` on a worker with the restored state.
 ///
-/// The worker stays suspect only for the listed files that the state has no record of. It will erase those files, but
-/// only after the programs that use them have stopped.
+/// The worker stays on record as holding unknown secret values only for the files that the state has no record of. It
+/// will erase those files, but only after the programs that use them have stopped.
 pub(super) fn note_inventory(transaction: &mut Transaction<'_>, id: &NodeId, files: &BTreeSet<FileRecordKey>) {
     if matches!(suspicion_of(transaction, id), Some(Suspicion::NotReported | Suspicion::UnknownFiles(_))) {
         let unknown_files =
@@ -112,8 +113,8 @@ pub(super) fn note_inventory(transaction: &mut Transaction<'_>, id: &NodeId, fil
     }
 }
 
-/// Notes that a worker has erased these files. If it is suspect because it had files that the restored state does not
-/// know, the erased ones no longer count against it.
+/// Notes that a worker has erased these files. After a restore, this shortens the list of files that the worker has but
+/// that the restored state has no record of.
 pub(super) fn note_erasures(
     transaction: &mut Transaction<'_>,
     id: &NodeId,

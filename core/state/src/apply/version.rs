@@ -118,7 +118,8 @@ impl State {
         None
     }
 
-    /// Whether any service, file record, task or rotation refers to the version, including finished ones.
+    /// Whether any service, file record, task or rotation refers to the version. Finished tasks and rotations count
+    /// too.
     fn is_version_referenced(&self, id: &SecretId, number: u32) -> bool {
         self.describe_pin(id, number).is_some()
             || self.file_records_of_version(id, number).next().is_some()

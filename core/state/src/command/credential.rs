@@ -19,8 +19,8 @@ pub enum CredentialChange {
     ///
     /// A leak of one then counts as a leak of all. `fingerprint` is the fingerprint of the earliest of these versions.
     NoteSameValue { secret: SecretId, version: VersionId, fingerprint: [u8; 32] },
-    /// A check that changes nothing. It fails if the key with this [`Identity::Key`] was revoked at its provider, which
-    /// makes the whole group of commands fail.
+    /// Changes nothing, but is refused if the API key with this fingerprint (see [`Identity::Key`]) was revoked at its
+    /// provider. That also refuses the other commands in the same `Command::All`.
     CheckNotRetired { secret: SecretId, key: [u8; 32] },
     /// Records what still uses the credential. Its withdrawal waits until these uses have ended.
     Wait { key: CredentialKey, uses: Vec<Use> },
@@ -38,13 +38,13 @@ pub enum CredentialChange {
 /// For each database account name, the SQL statements that an admin can run to withdraw the account by hand.
 pub type Statements = BTreeMap<String, String>;
 
-/// The result of one attempt to withdraw a credential.
+/// The result of one attempt to disable a database account, or to revoke a key at its provider with a retire hook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum StepResult {
-    /// The hook has failed, or the account could not be disabled.
+    /// The retire hook failed to revoke the key, or the database account could not be disabled.
     StillWorks { error: String, sql: Statements },
     /// The account is disabled, but its sessions could not be ended.
     SessionsRemain { error: String, sql: Statements },
-    /// The hook has succeeded, or the account is disabled and this many of its sessions were ended.
+    /// The retire hook has revoked the key, or the database account is disabled and `sessions` sessions were ended.
     Closed { sessions: u32 },
 }

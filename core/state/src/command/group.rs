@@ -10,18 +10,18 @@ use serde::{Deserialize, Deserializer};
 
 use crate::command::Command;
 
-/// How deeply groups of commands may be nested in a log entry.
+/// How deeply a `Command::All` may be nested inside others in a log entry.
 ///
-/// Nested groups are never applied, but they are refused only after they have been written to the log. So a valid log
-/// may contain one, and decoding it must not fail.
+/// A nested `All` is never applied, but it is refused only after it has been written to the log. So a valid log may
+/// contain one, and decoding it must not fail.
 const DEPTH_MAX: u8 = 8;
 
 thread_local! {
-    /// How many nested groups this thread is decoding. This is thread-local because serde cannot pass a context down.
+    /// How many nested `Command::All` this thread is decoding. It is thread-local because serde passes no context.
     static DEPTH: Cell<u8> = const { Cell::new(0) };
 }
 
-/// Decodes the commands of a group. A nested group calls this again, so `DEPTH` counts the levels to limit them.
+/// Decodes the commands inside a `Command::All`. A nested `All` calls this again, so `DEPTH` limits the levels.
 pub(crate) fn deserialize<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<Command>, D::Error> {
     let outer_depth = DEPTH.get();
     if outer_depth == DEPTH_MAX {

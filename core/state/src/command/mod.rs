@@ -73,7 +73,8 @@ pub enum Command {
     RemoveService { id: ServiceId },
     /// Creates tasks. Proposed by the leader's reconcile loop.
     CreateTasks { tasks: Vec<NewTask> },
-    /// Changes desired states, files or placement, or removes finished tasks. Proposed by the leader's reconcile loop.
+    /// Changes whether tasks should run, which secret files they get or which node they are on, or removes finished
+    /// tasks. Proposed by the leader's reconcile loop.
     ChangeTasks { changes: Vec<TaskChange> },
     /// A worker's report about its tasks and files. The worker is identified by its certificate. If `inventory` is set,
     /// the receipts list every file that the worker has.
@@ -141,14 +142,14 @@ pub enum Command {
         /// The cluster's `version_index` as the caller last saw it. The command is refused if it has changed since.
         expected: Option<u64>,
     },
-    /// Orders every manager to switch to a new DEK and to destroy the previous one.
+    /// Orders every manager to switch to a new data-encryption key (DEK) for its disk, and to destroy the old one.
     OrderDek,
     /// Revokes like [`Command::RevokeSecret`], and also makes the value unreadable in old log entries and snapshots, by
-    /// ordering every manager to replace its DEK.
+    /// ordering every manager to replace the key that encrypts its disk (DEK).
     ///
     /// If the value is revoked already, only the DEKs are replaced.
     ShredSecret { secret: SecretId, version: Option<u32>, expected: Option<u64> },
-    /// Records one manager's keys, as that manager reported them.
+    /// Records a manager's report of which unlock key and data-encryption key protect its disk.
     RecordKeys { node: NodeId, keys: ManagerKeys },
     /// Records an action in the audit log that changes nothing else: an unlock key, a join token or a backup was
     /// read, a manager was locked or unlocked, or text was searched for values.
@@ -198,14 +199,14 @@ pub enum Command {
     All(#[serde(deserialize_with = "crate::command::group::deserialize")] Vec<Command>),
     /// Makes the given rotation destroy the secret's previous version as soon as the rotation is done.
     EraseOld { rotation: RotationId },
-    /// Replaces the data that a node's agent reports about its platform and engine.
+    /// Replaces what a node has reported about its OS, architecture and Docker engine, for placement constraints.
     SetNodeInfo { node: NodeId, info: BTreeMap<String, String> },
 
     // The commands from here on belong to format 5.
     /// Sets the state's time back to that of the proposal, after a wrong clock has moved it ahead. Timeouts that
     /// started in the future start again now.
     SetTimeBack,
-    /// Creates a network for the services of several stacks.
+    /// Creates a Docker network that belongs to no stack, so that services of several stacks can share it.
     CreateNetwork {
         name: String,
         /// See [`crate::model::network::Network::settings`].
@@ -219,8 +220,8 @@ pub enum Command {
     /// Confirms, after a restore, that the original cluster no longer runs. This cluster may then make changes in other
     /// systems again, such as setting database passwords.
     ConfirmOldClusterGone,
-    /// Adds an operator with the role runner, and replaces a runner of that name whose token has expired. The token
-    /// then admits workers with [`Command::AdmitNode`].
+    /// Adds an operator with the runner role, whose token lets short-lived workers such as CI jobs join with
+    /// [`Command::AdmitNode`]. Replaces an operator of the same name and role whose token has expired.
     AddRunner { operator: Operator, runner: Runner },
     /// Sets whether runners (short-lived workers such as CI jobs) may join the cluster. Turning this off also ends the
     /// access of the runners that have already joined.
@@ -235,7 +236,7 @@ pub enum Command {
     SetIssuerCa { operator: OperatorId, pem: String },
     /// Sets or clears the expiry date of a version's value.
     SetValueExpiry { secret: SecretId, version: VersionId, expiry: Option<ValueExpiry> },
-    /// Changes the record of findings, alerts and backups.
+    /// Changes the monitoring data: detected problems, the receivers of alerts, and the records of backups.
     Monitoring(MonitoringChange),
     /// Changes teams, their members, or the roles of Unix users.
     Team(TeamChange),
@@ -282,9 +283,10 @@ pub enum RetireChange {
     /// Sets the name of the retire hook, and forgets its earlier failures. `None` removes the hook, and gives up on the
     /// old values that it has not revoked yet.
     SetHook(Option<String>),
-    /// The leader is about to run the hook. Refused while anything may use the value.
+    /// The leader is about to run the hook that revokes this version's value at its provider. Refused while anything
+    /// may use the value.
     Begin { version: u32 },
-    /// The hook has ended. Without an error, the value is destroyed.
+    /// The hook that revokes this version's value at its provider has exited. If it succeeded, the value is destroyed.
     End { version: u32, error: Option<String> },
 }
 
@@ -293,7 +295,7 @@ pub enum RetireChange {
 pub struct SwarmReport {
     pub task: TaskId,
     pub swarm_id: String,
-    /// The copies in the Swarm, by secret and version.
+    /// Where each secret value is in the Docker Swarm, by secret and version number.
     pub copies: BTreeMap<(SecretId, u32), SwarmCopy>,
     /// Whether `copies` is complete. If so, a value that is not listed is neither in the Swarm nor being written to it.
     pub is_complete: bool,
@@ -417,7 +419,7 @@ pub enum TaskChange {
     Files { task: TaskId, files: Vec<SecretFile> },
     /// Marks the task as orphaned: its node is gone, so no worker will report on it again.
     Orphan { task: TaskId, message: String },
-    /// Removes a finished task whose erasures are all confirmed.
+    /// Removes a finished task once none of its secret files may still exist on its worker.
     Reap { task: TaskId },
     /// Records why a task has no node yet.
     Wait { task: TaskId, message: String },

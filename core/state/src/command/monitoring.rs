@@ -57,7 +57,7 @@ pub enum MonitoringChange {
 pub struct FindingChanges {
     /// The findings that are new or have changed.
     pub open: Vec<Finding>,
-    /// The names of the findings that are resolved.
+    /// The names of the findings (detected problems) that are now resolved.
     pub ended: Vec<String>,
     pub messages: Vec<Message>,
 }

@@ -8,11 +8,11 @@ use crate::model::operator::OperatorRole;
 /// A change of teams or Unix users. Variants are encoded by their position, so new ones go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TeamChange {
-    /// Creates a team.
+    /// Creates a team that owns the secrets and services whose names match `patterns`, such as `shop_*`.
     Create { name: String, patterns: Vec<String> },
-    /// Removes patterns from a team, then adds others.
+    /// Changes the patterns, such as `shop_*`, that say what a team owns. `remove` is applied before `add`.
     Update { name: String, add: Vec<String>, remove: Vec<String> },
-    /// Removes a team without members.
+    /// Removes a team. Refused while it has members.
     Remove { name: String },
     /// Moves an operator into a team, or out of its team.
     SetTeam { operator: OperatorId, team: Option<String> },
@@ -20,6 +20,6 @@ pub enum TeamChange {
     SetUnixUser { operator: OperatorId, user: String },
     /// Changes the role of a Unix user. The role of any other operator is in its certificate.
     SetRole { operator: OperatorId, role: OperatorRole },
-    /// Sets whether members of the socket's Unix group are admins if they have no role of their own.
+    /// Sets whether users in the Unix group of a manager's local socket are admins, unless they have their own role.
     AllowGroupAdmins { allowed: bool },
 }

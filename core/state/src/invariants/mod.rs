@@ -423,8 +423,8 @@ fn check_dek_orders(keys: &ClusterKeys, violations: &mut Vec<String>) {
     ensure!(violations, is_within_limits, "{finished} finished and {unfinished} unfinished orders are too many");
 }
 
-/// Checks that an unfinished DEK order still waits for at least one manager, and that its `done` list matches what the
-/// managers have reported.
+/// Checks that an unfinished order to replace the data-encryption keys has a manager that has yet to fulfil it, and
+/// that its `done` list names exactly the managers that have reported fulfilling it.
 fn check_unfinished_order(state: &State, keys: &ClusterKeys, dek_order: &DekOrder, violations: &mut Vec<String>) {
     let number = dek_order.number;
     let has_pending_managers = !state.pending_managers(number).is_empty();

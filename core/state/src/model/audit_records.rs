@@ -24,7 +24,7 @@ pub struct AuditRecords {
     blocks: VecDeque<Arc<Block>>,
 }
 
-/// The encodings of consecutive records, one after the other.
+/// Consecutive audit records in encoded form, stored back to back in one buffer.
 #[derive(Clone, Debug, Default)]
 struct Block {
     bytes: Vec<u8>,
@@ -183,9 +183,9 @@ struct CompactRecord {
     sequence: u64,
     index: u64,
     at_ms: i64,
-    /// `actor`, `from`, `action`, `object`, `outcome` and `detail`.
+    /// The `AuditRecord` fields `actor`, `from`, `action`, `object`, `outcome` and `detail`, in that order.
     texts: [Text; 6],
-    /// `previous` and `hash`.
+    /// The `AuditRecord` fields `previous` and `hash`, in that order.
     hashes: [[u8; 32]; 2],
 }
 

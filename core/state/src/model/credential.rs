@@ -61,7 +61,7 @@ pub struct Credential {
     pub retained_value: Option<RetainedValue>,
 }
 
-/// Identifies a credential at the other system.
+/// Says which database account or which key at an external provider a credential is.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Identity {
     Account {
@@ -71,7 +71,8 @@ pub enum Identity {
         /// The names of the accounts to withdraw. A database role has two accounts, which its versions use in turn.
         /// This is one of the two, or both once the whole secret is revoked.
         names: BTreeSet<String>,
-        /// The name of the role's second account, which this version does not use.
+        /// A database role has two accounts, which a secret's versions use in turn. This names the one that this
+        /// version does not use.
         others: BTreeSet<String>,
     },
     /// A key, identified by the fingerprint of its value after trimming (see `--trim`). The value is trimmed because a
@@ -88,7 +89,7 @@ pub enum Stage {
     Unused,
     /// The database account can no longer log in, but its existing sessions may still be open.
     Disabled,
-    /// The account's sessions have ended, or the retire hook has succeeded.
+    /// The database account's sessions have ended, or the retire hook has revoked the key at its provider.
     Closed,
     /// An admin has given up on withdrawing the credential, so it may still work.
     WrittenOff,

@@ -45,7 +45,8 @@ impl FileRecordKey {
         Some(Insertion { template, input })
     }
 
-    /// The target of the file that contains the value. For an inserted value, that is the template's target.
+    /// The name (target) of the file that contains the secret value. If the value was inserted into a template, this is
+    /// the name of the expanded template's file.
     pub fn file_target(&self) -> &str {
         match self.insertion() {
             Some(insertion) => insertion.template,

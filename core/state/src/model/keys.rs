@@ -14,10 +14,10 @@ use crate::model::ids::{NodeId, SecretId};
 /// The epoch (sequence number) of the cluster's first unlock key. Managers store this key unencrypted on their disks,
 /// so they start without asking for it.
 pub const FIRST_UNLOCK_KEY_EPOCH: u32 = 1;
-/// How many of the newest finished DEK orders are kept.
+/// How many finished orders to replace the managers' data-encryption keys (DEKs) are kept. The oldest are deleted.
 pub const FINISHED_ORDERS_KEPT: usize = 16;
-/// The maximum number of DEK orders that may be waiting for a manager. Further orders are refused until the managers
-/// that are behind catch up or are removed.
+/// How many orders to replace the managers' data-encryption keys (DEKs) may be unfulfilled at once. Further orders are
+/// refused until the managers that have not replaced their keys do so, or are removed.
 pub const UNFINISHED_ORDERS_MAX: usize = 256;
 
 /// The cluster's record of its managers' keys. `Default` is a cluster that has never replaced an unlock key or a DEK.
@@ -28,9 +28,10 @@ pub struct ClusterKeys {
     /// Earlier unlock keys by epoch, kept because a manager's disk may still be encrypted with one of them. A key that
     /// no operator confirmed is not kept, because no disk ever used it.
     pub earlier_unlock_keys: BTreeMap<u32, EncryptedUnlockKey>,
-    /// The number of the newest DEK order; 0 before the first.
+    /// The number of the newest order to replace the managers' data-encryption keys (DEKs); 0 before the first.
     pub last_dek_order: u64,
-    /// All unfinished DEK orders and the newest [`FINISHED_ORDERS_KEPT`] finished ones, oldest first.
+    /// The orders to replace the managers' data-encryption keys (DEKs), oldest first: all that some manager has yet to
+    /// fulfil, and the newest [`FINISHED_ORDERS_KEPT`] finished ones.
     pub dek_orders: VecDeque<DekOrder>,
     /// The keys that each manager last reported. A manager that has just joined has no entry.
     pub managers: BTreeMap<NodeId, ManagerKeys>,
@@ -97,7 +98,7 @@ pub struct DekOrder {
     /// The Raft index of the log entry that created this order. The old DEKs are destroyed to make the entries before
     /// this index unreadable.
     pub index: u64,
-    /// The actor who gave the order.
+    /// Who asked for the managers' keys to be replaced, as named in the audit log.
     pub by: String,
     /// The managers that have switched to a new DEK for this order, each with the time at which its report was
     /// recorded.
@@ -129,10 +130,10 @@ pub enum DekOrderReason {
         /// The name that the secret had when it was shredded. It is stored here because the secret may since have been
         /// removed.
         name: String,
-        /// The version numbers, in ascending order.
+        /// The numbers of the secret's versions that were shredded, in ascending order.
         versions: Vec<u32>,
     },
-    /// An operator explicitly asked for new DEKs.
+    /// An operator explicitly asked for the managers' data-encryption keys to be replaced.
     Demand,
 }
 
@@ -163,9 +164,9 @@ pub struct ManagerKeys {
     pub dek_epoch: u32,
     pub dek_check: [u8; 4],
     pub dek_created_at_ms: i64,
-    /// The number of the newest DEK order that the manager has fulfilled; 0 if there is none.
+    /// The number of the newest order to replace its data-encryption key that the manager has fulfilled; 0 if none.
     pub dek_order: u64,
-    /// When this report was recorded.
+    /// When the cluster recorded the manager's report about these keys.
     pub at_ms: i64,
 }
 
@@ -215,7 +216,7 @@ impl ClusterKeys {
         self.dek_orders.get(position)
     }
 
-    /// The DEK orders that some manager has not fulfilled yet, oldest first.
+    /// The orders to replace the data-encryption keys (DEKs) that some manager has not fulfilled yet, oldest first.
     pub fn unfinished_orders(&self) -> impl Iterator<Item = &DekOrder> {
         self.dek_orders.iter().filter(|order| !order.is_finished())
     }

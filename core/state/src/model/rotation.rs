@@ -39,8 +39,8 @@ pub struct RotationProgress {
     pub tasks: u32,
     /// How many of the service's tasks have proved, with the digest in a receipt, that they have the new version.
     pub verified: u32,
-    /// How many of the `verified` tasks have also run without failure for the monitor time in the service's update
-    /// settings.
+    /// How many of the tasks that have the new version (`verified`) have since run without failure for as long as the
+    /// service's update settings require (`monitor_ms`).
     pub settled: u32,
 }
 

@@ -11,7 +11,7 @@ use wardroom_text::patterns::{any_matches, glob};
 /// The token of an operator with the runner role: which secrets its holder may fetch, and until when.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Runner {
-    /// Patterns for the names of secrets, in which `*` stands for any text.
+    /// The names of the secrets that the token can fetch, as patterns in which `*` stands for any text.
     pub secrets: Vec<String>,
     /// When the token expires. Runners that have already joined with it lose their access at that time too.
     pub expires_at_ms: i64,

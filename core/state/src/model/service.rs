@@ -240,7 +240,7 @@ pub enum Reload {
     Command(Vec<String>),
 }
 
-/// When an ended task is replaced by a new one. `Default` has Docker's values.
+/// Whether and how soon a task that has exited is replaced by a new one. `Default` has Docker's values.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RestartPolicy {
     pub condition: RestartCondition,
@@ -274,7 +274,7 @@ pub enum RestartCondition {
 pub struct RollSettings {
     /// Number of tasks to replace at once; 0: all.
     pub parallelism: u32,
-    /// Delay between two batches.
+    /// The delay between replacing one batch of tasks and the next.
     pub delay_ms: u64,
     /// How long a new task must run before it counts as successful.
     pub monitor_ms: u64,

@@ -21,7 +21,7 @@ pub struct Task {
     pub node: Option<NodeId>,
     pub desired: TaskState,
     pub status: TaskStatus,
-    /// The task's files with exact versions, sorted by target.
+    /// The secret files that the task should have, each with an exact version, sorted by target (file name).
     pub files: Vec<SecretFile>,
     pub created_at_ms: i64,
     pub version_index: u64,

@@ -33,7 +33,7 @@ pub const GROUP_ADMIN_PREFIX: &str = "unix:";
 pub const NAMELESS_USER_PREFIX: &str = "uid ";
 
 impl Teams {
-    /// The name and the patterns of the operator's team.
+    /// The name of the operator's team, and the patterns such as `shop_*` that say what the team owns.
     pub fn team_of(&self, operator: &OperatorId) -> Option<(&str, &[String])> {
         let name = self.members.get(operator)?;
         Some((name, self.patterns.get(name)?))
@@ -66,7 +66,7 @@ impl Teams {
         !self.refuses_group_admins && !has_own_role && !may_have_own_role
     }
 
-    /// Whether some members of the socket's Unix group are not admins.
+    /// Whether being in the Unix group of a manager's local socket does not always make a user an admin.
     pub fn restricts_group_admins(&self) -> bool {
         self.refuses_group_admins || !self.unix_users.is_empty()
     }

@@ -42,8 +42,8 @@ pub enum Holder {
     RenderedFiles {
         paths: String,
     },
-    /// Stands for all copies of one version beyond `COPY_RECORDS_MAX`, which are only counted. The audit log shows
-    /// where they were delivered.
+    /// Once `COPY_RECORDS_MAX` copies of one secret version are on record, further ones are only counted here. The
+    /// audit log shows where they were delivered.
     Others {
         count: u64,
     },
@@ -58,9 +58,9 @@ pub struct SwarmCopy {
     /// The name of the service in wardroom that syncs the value into the Swarm. If that service is removed and created
     /// again under the same name, the new service takes over the copy.
     pub service: String,
-    /// Docker's id of the Swarm. It is empty until the first report about the copy.
+    /// Docker's id of the Swarm that has the secret value. Empty until a worker first reports the value there.
     pub swarm_id: String,
-    /// The secrets and configs in Docker's store that contain the value.
+    /// The names of the Docker secrets and configs in the Swarm that contain the copied secret value.
     pub names: Vec<String>,
     /// Docker's ids of the secrets and configs that contain the value, including those that have since been removed.
     pub ids: Vec<String>,
@@ -91,13 +91,13 @@ pub struct SwarmService {
 /// Why the new value of a secret has not reached all services of a Docker Swarm yet. Since format 8.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmProgress {
-    /// A description of what the sync waits for. May be empty.
+    /// What must happen before all of the Swarm's services have the new value, as text for people. May be empty.
     pub text: String,
     /// Whether the sync cannot continue until an operator acts.
     pub needs_operator: bool,
 }
 
-/// The secrets that a task is still copying into its Docker Swarm, each with what it is waiting for. A secret that is
+/// The secrets that a task is still copying into its Docker Swarm, each with the reason for the delay. A secret that is
 /// not listed is up to date in the Swarm.
 pub type Syncing = BTreeMap<SecretId, SwarmProgress>;
 
@@ -143,7 +143,8 @@ pub enum Suspicion {
     /// The cluster was restored from a backup or from a single manager, and this worker has not listed its files since.
     /// It may have received files that the restored state knows nothing about.
     NotReported,
-    /// The worker has reported these files, which have no record in the restored state, and has not erased them yet.
+    /// After a restore from a backup, the worker has reported these secret files, of which the restored state has no
+    /// record. It has not erased them yet.
     UnknownFiles(BTreeSet<FileRecordKey>),
 }
 
@@ -162,7 +163,7 @@ impl SuspectMachine {
             || self.written_off.contains(&SecretValues { secret: secret.clone(), version: Some(version) })
     }
 
-    /// Describes where the copies are, such as `the disk of the former manager ember`.
+    /// Describes where secret values may remain, such as `the disk of the former manager ember`.
     pub fn location(&self) -> String {
         let hostname = &self.hostname;
         match self.suspicion {

@@ -67,8 +67,8 @@ impl State {
         self.services_in_rotation(rotation).map(|service| self.service_progress(service, rotation)).collect()
     }
 
-    /// Counts the service's live and placed tasks, and those among them that have verified the new version. Since
-    /// format 7, tasks on unreachable nodes are left out. `settled` is left at 0, for the leader to fill in.
+    /// Counts the service's live tasks that have a node, and those that have proved that they have the new version.
+    /// Since format 7, tasks on unreachable nodes are left out. The result's `settled` count is 0; the leader sets it.
     fn service_progress(&self, service: &Service, rotation: &Rotation) -> RotationProgress {
         let mut tasks = 0_u32;
         let mut verified = 0_u32;
@@ -84,7 +84,8 @@ impl State {
         RotationProgress { service: service.id.clone(), tasks, verified, settled: 0 }
     }
 
-    /// Whether every file of the task that the rotation changes has a verified receipt for the new version.
+    /// Whether the worker has proved, by a matching digest, that each of the task's files that the rotation changes
+    /// contains the new version.
     pub fn has_verified_rotation(&self, service: &Service, task: &Task, rotation: &Rotation) -> bool {
         service.rotated_targets_of_task(task, rotation).all(|target| self.has_verified_file(task, rotation, target))
     }

@@ -1,4 +1,4 @@
-//! Finds the templates into which a task's worker has inserted a value.
+//! Finds the secret values that a worker has copied into a task's files by expanding templates that refer to them.
 
 use std::collections::BTreeMap;
 
@@ -41,7 +41,8 @@ impl State {
         files
     }
 
-    /// Returns the grant of each of the service's templates into which a live task has inserted the value of `input`.
+    /// Returns the service's template files (as grants) that, in some live task, contain the value of the secret that
+    /// `input` grants.
     pub fn templates_with_value_of<'a>(&self, service: &'a Service, input: &Grant) -> Vec<&'a Grant> {
         let templates = service.spec.grants.iter().filter(|grant| self.is_template(&grant.secret));
         templates
@@ -51,8 +52,8 @@ impl State {
             .collect()
     }
 
-    /// Whether, in any live task of the service, the template in `insertion` currently contains the value that
-    /// `insertion` names.
+    /// Whether, in any live task of the service, the file `insertion.template` currently contains the value of the
+    /// secret file `insertion.input`.
     fn has_live_insertion(&self, service: &Service, insertion: Insertion<'_>) -> bool {
         self.tasks_of(&service.id)
             .filter(|task| task.is_live())

@@ -1,17 +1,17 @@
-//! Finds the managers that have not switched to a new DEK or unlock key yet.
+//! Finds the managers that have not switched to a new data-encryption key (DEK) or unlock key yet.
 
 use crate::model::ids::NodeId;
 use crate::model::keys::{ClusterKeys, FIRST_UNLOCK_KEY_EPOCH};
 use crate::store::State;
 
 impl State {
-    /// The unlock key, the DEK orders, and the progress of each manager.
+    /// The managers' unlock key, the orders to replace their data-encryption keys, and which keys each manager uses.
     pub fn keys(&self) -> &ClusterKeys {
         &self.base.keys
     }
 
-    /// The managers that have not fulfilled the DEK order with this number, including those that are down or have never
-    /// reported. The list is empty for a finished order, even if managers have joined since.
+    /// The managers that have not yet replaced their data-encryption key as order `number` demands, including those
+    /// that are down or have never reported. Empty for a finished order, even if managers have joined since.
     pub fn pending_managers(&self, number: u64) -> Vec<NodeId> {
         let Some(dek_order) = self.keys().dek_order(number) else { return Vec::new() };
         if dek_order.is_finished() {

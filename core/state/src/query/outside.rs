@@ -13,7 +13,8 @@ use crate::validate::SOURCE_PREFIX;
 
 /// The label, on the secret that stores a source's credentials, that says what kind of source it is.
 const KIND_LABEL: &str = "kind";
-/// The only kind of source that creates values without changing anything outside the cluster.
+/// The kind of source that issues certificates. Unlike a database, it creates a secret's values without changing
+/// anything outside the cluster.
 const CERTIFICATE_KIND: &str = "certificate";
 /// How long after a restore a state of format 3 or 4 is treated as restored. These formats do not record a restore, so
 /// it has to be inferred; see `State::inferred_restore_time_ms`.
@@ -30,8 +31,8 @@ impl State {
         }
     }
 
-    /// If this schedule must not create new values because the cluster was restored, returns since when. Returns `None`
-    /// if the schedule may run.
+    /// If the schedule must not create new secret values because the cluster was restored from a backup, returns when
+    /// that suspension began. Returns `None` if the schedule may run.
     pub fn schedule_suspended_since_ms(&self, schedule: &Schedule) -> Option<i64> {
         if !schedule.may_change_other_systems() {
             return None;

@@ -44,8 +44,8 @@ impl Validity {
         delay_ms.min((remaining_ms / 4).max(min_delay_ms))
     }
 
-    /// The delay before the next attempt, after a rotation that was due at `due_ms` has failed. It is the time for
-    /// which the rotation was overdue, within limits, so it doubles with each failure.
+    /// The delay before the next attempt, after a rotation that was due at `due_ms` has failed. Within limits, it
+    /// equals the time from `due_ms` to the failure, so it doubles with each failure.
     fn delay_after_failed_rotation(self, due_ms: i64, failed_at_ms: i64) -> i64 {
         // The shortest delay is 2% of the value's lifetime, but between a second and an hour.
         let min_delay_ms = (self.lifetime_ms() / 50).clamp(SECOND_MS, HOUR_MS);

@@ -23,12 +23,12 @@ const EXPIRY_WARNING_MS: i64 = 15 * 86_400_000;
 #[derive(Debug, Default)]
 pub struct SecretSummary<'a> {
     pub included: Vec<&'a Secret>,
-    /// The number of secrets that are not included.
+    /// How many of the cluster's secrets are only counted, and not listed in `included`.
     pub left_out: usize,
     /// How many of the secrets that are not included have a current version.
     pub left_out_current: usize,
-    /// If more secrets have the same problem than the summary includes, maps the first example to the number of secrets
-    /// that were left out.
+    /// `included` lists only the first few overdue secrets and the first few unused ones. If either group has more,
+    /// this maps the group's first secret to the number that are not listed.
     pub alike: BTreeMap<SecretId, usize>,
 }
 

@@ -64,7 +64,8 @@ impl State {
         self.suspect_machines().iter().filter(|(id, _)| !self.nodes().contains_key(*id))
     }
 
-    /// Whether a suspect machine may hold any of the versions in `values`.
+    /// Whether a machine whose contents are unknown, such as a former manager, may hold any of the versions in
+    /// `values`.
     ///
     /// It may if the version already existed when the machine became suspect, and no admin has written the machine off
     /// for that version.

@@ -186,7 +186,7 @@ refusals! {
         )]
         SecretInUse {
             secret: String,
-            /// The names of the services, sorted.
+            /// The names of the services that use the secret, sorted.
             services: Vec<String>,
             /// No service uses the secret now, but a rollback could restore a spec that does.
             only_previous: bool,

@@ -48,7 +48,7 @@ impl State {
         self.encode_content(out)
     }
 
-    /// Passes the encoded format and content to `sink`, without the Raft index of the last applied entry.
+    /// Encodes the state with its format number, but without the Raft index, and passes the bytes to `sink`.
     pub(crate) fn encode_without_index(&self, sink: &mut dyn FnMut(&[u8])) {
         encode_pieces(sink, |out| {
             self.format().serialize(&mut *out)?;

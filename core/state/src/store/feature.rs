@@ -31,10 +31,10 @@ impl Feature {
     pub const RESTORE_RECORD: Self = Self(5);
     /// A file whose erasure may have failed does not count as erased when its task ends.
     pub const WAITING_FOR_FAILED_ERASURES: Self = Self(5);
-    /// A file that may still be on its way does not count as erased if an inventory omits it, even if its task no
-    /// longer needs it.
+    /// A file that may still be on its way to a worker does not count as erased if the worker's list of its files omits
+    /// it, even if its task no longer needs it.
     pub const WAITING_FOR_PENDING_FILES: Self = Self(5);
-    /// The digest is cheap to compute, however large the state is.
+    /// The hash by which managers compare their states is cheap to compute, however large the state is.
     pub const INCREMENTAL_DIGEST: Self = Self(5);
     /// A placement constraint is stored as the user wrote it, and not in a normalized form.
     pub const VERBATIM_CONSTRAINTS: Self = Self(5);
@@ -47,33 +47,34 @@ impl Feature {
     pub const ISSUER_CAS: Self = Self(6);
     pub const VALUE_EXPIRIES: Self = Self(6);
     pub const DENIED_CALL_COUNT: Self = Self(6);
-    /// A file is recorded even if it arrives after its secret was removed.
+    /// A worker's receipt for a file updates the file's record even if the secret has been removed in the meantime.
     pub const LATE_FILES_OF_REMOVED_SECRETS: Self = Self(6);
     pub const AUDIT_OF_REUSED_VALUES: Self = Self(6);
     pub const SKIPPING_TAKEN_VERSION_NAMES: Self = Self(6);
     pub const FORGETTING_DESTROYED_VERSIONS: Self = Self(6);
 
-    /// A value that a template has inserted has a file record.
+    /// A secret value that a worker has inserted into a template is tracked with a file record of its own.
     pub const INSERTIONS: Self = Self(7);
     pub const ACCESS_HISTORY: Self = Self(7);
     pub const RETIRE_HOOKS: Self = Self(7);
     /// The state records that a receiver has refused an alert permanently.
     pub const REFUSED_ALERTS: Self = Self(7);
-    /// The state stores the `swarms` part of a worker's report.
+    /// The state stores which secret values workers have found in the Docker Swarms that they copy secrets into.
     pub const SWARM_REPORTS: Self = Self(7);
     pub const SUSPECT_MACHINES: Self = Self(7);
     /// Tasks stay assigned to a node that is down.
     pub const UNREACHABLE_TASKS: Self = Self(7);
-    /// A failed delivery stays on record if an inventory omits the file.
+    /// The record of a file that a worker failed to write stays `Failed` if the worker's list of its files omits it.
     pub const KEEPING_FAILED_DELIVERIES: Self = Self(7);
 
     pub const CREDENTIALS: Self = Self(8);
-    /// The state stores the `syncing` part of a worker's report.
+    /// The state stores which secrets each task is still copying into its Docker Swarm, as its worker reports them.
     pub const SYNCING_REPORTS: Self = Self(8);
     pub const RESTORE_CONFIRMATION_TIME: Self = Self(8);
-    /// A template that could not be expanded counts as unread.
+    /// If a worker cannot expand a template, its file is recorded as not read by the task's program.
     pub const UNREAD_FAILED_TEMPLATES: Self = Self(8);
-    /// A delivery does not prove the absence of a file that may have been sent after it.
+    /// A worker's receipt for one version of a file no longer proves that a later version is absent from the same path,
+    /// because the receipt may have been delayed.
     pub const LATE_DELIVERY_RECEIPTS: Self = Self(8);
     pub const AUDIT_OF_SENSITIVE_LABEL: Self = Self(8);
 }

@@ -43,7 +43,7 @@ pub(crate) struct Indexes {
     /// The nodes that have a Raft id; see [`State::managers`].
     pub(crate) managers: BTreeSet<NodeId>,
     pub(crate) operator_names: Names<Operator>,
-    /// The secrets by their own names. To also match the names of versions, use [`State::secret_named`].
+    /// The secrets by name, such as `db`. To also match a version's name, such as `db_v2`, use [`State::secret_named`].
     pub(crate) secret_names: Names<Secret>,
     pub(crate) service_names: Names<Service>,
     /// Services whose spec or previous spec grants the secret.

@@ -54,7 +54,8 @@ pub struct State {
     pub(crate) indexes: Indexes,
 }
 
-/// The part of the state that every format has. Each later format appends a struct of its own to the encoding.
+/// The part of the state that every version of the storage format has. Each later format adds a struct, such as
+/// `Format4`, which is encoded after this one.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct BaseState {
     /// The time of the latest change. Only [`crate::command::Command::SetTimeBack`] decreases it.
@@ -100,8 +101,8 @@ pub(crate) struct Format5 {
     /// Whether operators who are not admins may run programs on manager nodes, if those programs would have access to
     /// the machine itself.
     pub(crate) operators_on_managers: bool,
-    /// Since when the cluster makes no changes in other systems because it was restored; see
-    /// [`State::outside_held_since_ms`].
+    /// When the cluster was restored from a backup, as long as it therefore must not change other systems such as
+    /// databases; see [`State::outside_held_since_ms`].
     pub(crate) outside_held_since_ms: Option<i64>,
     pub(crate) earlier_changes: AuditArchive,
     /// The token of each operator with the runner role, and the secrets that the token can fetch.
@@ -153,8 +154,8 @@ pub(crate) struct Format8 {
     pub(crate) restore_confirmed_at_ms: i64,
     /// The hours to which each secret's automatic rotation is limited; see [`crate::command::Command::SetRotateHours`].
     pub(crate) rotate_hours: BTreeMap<SecretId, String>,
-    /// By secret and version number: if a version has the same value as an earlier one, apart from a byte order mark or
-    /// a trailing newline (see `--trim`), the fingerprint of that earlier version.
+    /// Notes which versions repeat an earlier value, ignoring a byte order mark or a trailing newline (see `--trim`).
+    /// Maps a secret and a version number to the fingerprint of the earlier version.
     pub(crate) same_values: BTreeMap<SecretId, BTreeMap<u32, [u8; 32]>>,
     /// The secrets that each task is still copying into its Docker Swarm; see [`State::syncing`].
     pub(crate) syncing: BTreeMap<TaskId, Syncing>,
@@ -181,7 +182,7 @@ impl State {
         self.format4.reads.get(key).copied()
     }
 
-    /// Whether that rotation destroys the previous version once it is done.
+    /// Whether the rotation destroys the secret's previous version as soon as the rotation is done.
     pub fn erases_old(&self, rotation: &RotationId) -> bool {
         self.format4.erase_old.contains(rotation)
     }
@@ -335,7 +336,7 @@ impl State {
         self.objects_in_group(&self.indexes.tasks_by_node, node)
     }
 
-    /// The secrets whose next values are created by a schedule.
+    /// The secrets that get new values automatically: from a generator, a hook program or an external source.
     pub fn scheduled_secrets(&self) -> impl Iterator<Item = &Secret> {
         self.indexes.secrets.scheduled.iter().filter_map(|id| self.base.secrets.get(id))
     }
@@ -466,7 +467,7 @@ impl State {
         self.base.retired_raft_ids.contains(&raft_id) || self.base.nodes.values().any(|node| node.raft_id == raft_id)
     }
 
-    /// The token with that digest and its role, even if it is expired or used up.
+    /// The join token with this digest, and the role that it gives to nodes, even if it is expired or used up.
     pub fn token_by_digest(&self, digest: &[u8; 32]) -> Option<(Role, &JoinToken)> {
         let cluster = self.cluster()?;
         let mut tokens = [Role::Manager, Role::Worker].into_iter().map(|role| (role, cluster.token(role)));

@@ -8,7 +8,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 use std::{fmt, slice};
 
-/// A page with more entries is split.
+/// The maximum number of entries in one page of the map. A page that grows beyond it is split in two.
 const PAGE_ENTRIES_MAX: usize = 128;
 /// How many entries a page gets when the map is built. Pages that start nearly full would soon have to be split.
 const NEW_PAGE_ENTRIES: usize = 64;

@@ -13,7 +13,7 @@ use crate::store::indexes::IndexChange;
 
 /// The length of the hash in 64-bit words. Each word holds four independent 16-bit numbers, called lanes.
 const WORDS: usize = 256;
-/// The highest bit of each lane.
+/// The highest bit of each of the four 16-bit numbers (lanes) in a word.
 const HIGH_BITS: u64 = 0x8000_8000_8000_8000;
 
 #[derive(Clone, PartialEq, Eq)]

@@ -1,5 +1,5 @@
-//! Checks the command and the limits of a health check. The test must have one of Docker's forms, and the engine must
-//! accept the limits.
+//! Checks a health check's settings. Its command must have one of Docker's forms, such as `CMD-SHELL`, and Docker must
+//! accept its limits.
 
 use super::update_settings::{PERIOD_LIMIT, is_within_period_limit};
 use super::{has_nul, invalid, require};

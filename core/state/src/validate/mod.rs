@@ -40,7 +40,7 @@ pub const CONFIG_PREFIX: &str = "config/";
 /// Vault. No service can use such a secret. Since format 4.
 pub const SOURCE_PREFIX: &str = "source/";
 
-/// The name without the prefix of a config or a source.
+/// The name without a leading `config/` or `source/`.
 fn without_prefix(name: &str) -> &str {
     [CONFIG_PREFIX, SOURCE_PREFIX].iter().find_map(|prefix| name.strip_prefix(prefix)).unwrap_or(name)
 }
@@ -109,7 +109,7 @@ pub fn mode(mode: u32) -> Result<(), Refusal> {
     if mode > 0o777 { Err(Refusal::ModeInvalid { mode }) } else { Ok(()) }
 }
 
-/// Checks that a grant or a reload hook may send this signal.
+/// Checks that this signal is one that may be sent to a program when its secret files change.
 pub fn signal(name: &str) -> Result<(), Refusal> {
     if SIGNALS.contains(&name) {
         return Ok(());
@@ -142,7 +142,8 @@ pub fn service_spec(spec: &ServiceSpec, format: u8) -> Result<(), Refusal> {
     check_task_count(spec)
 }
 
-/// Checks that the mode and the number of replicas suit the kind of service.
+/// Checks the number of tasks: at most `REPLICAS_MAX` replicas, exactly one for a one-off service or one that syncs a
+/// Docker Swarm, and no maximum per node for a global service.
 fn check_task_count(spec: &ServiceSpec) -> Result<(), Refusal> {
     if let Mode::Replicated(replicas) = spec.mode
         && replicas > REPLICAS_MAX

@@ -11,7 +11,7 @@ pub const FOLLOW_MAX_MS: u64 = 30 * 86_400_000;
 /// The maximum length of a path at a source. It is more than AWS and Vault allow.
 const SOURCE_PATH_MAX: usize = 2_048;
 
-/// Checks the settings of a schedule.
+/// Checks how a secret's next value is to be created: the length to generate, the hook's name, or the external source.
 pub fn schedule(schedule: &Schedule) -> Result<(), Refusal> {
     match schedule {
         Schedule::Generate(length) => secret_size(usize::try_from(*length).unwrap_or(usize::MAX)),

@@ -15,7 +15,7 @@ use crate::model::service::Service;
 use crate::store::indexes::{ACCESS_SINCE, ENDED_ACCESS, OPEN_ACCESS};
 use crate::store::{Feature, State};
 
-/// The maximum number of ended periods in the history.
+/// How many past periods of access, such as a removed operator's time as an admin, the access history keeps.
 const ENDED_KEPT: usize = if cfg!(test) { 8 } else { 5_000 };
 
 /// Starts the access history when the state reaches format 7.

@@ -51,7 +51,7 @@ impl Transaction<'_> {
     }
 }
 
-/// The patterns of the team, or a `NotFound` refusal.
+/// The name patterns, such as `shop_*`, that say what the team owns. Refuses with `NotFound` if there is no such team.
 fn require_team<'a>(state: &'a State, team: &str) -> Result<&'a Vec<String>, Refusal> {
     state.teams().patterns.get(team).ok_or_else(|| Refusal::NotFound { noun: Noun::Team, reference: team.to_owned() })
 }
@@ -67,8 +67,8 @@ fn create(transaction: &mut Transaction<'_>, name: &str, patterns: &[String]) ->
     Ok(())
 }
 
-/// Removes patterns from a team, then adds others. That may change which team owns a service, so subscribers are told
-/// to read all services and tasks again.
+/// Removes, then adds, patterns such as `shop_*` that say what a team owns. That may change which team owns a service,
+/// so subscribers are told to read all services and tasks again.
 fn update(transaction: &mut Transaction<'_>, name: &str, add: &[String], remove: &[String]) -> Result<(), Refusal> {
     let mut patterns = require_team(transaction.state, name)?.clone();
     for pattern in remove {

@@ -485,8 +485,8 @@ pub(in crate::apply) fn list_both_accounts_for_withdrawal(transaction: &mut Tran
     });
 }
 
-/// If a copy of the value of one of these versions is kept for the retire hook, marks that copy as shredded. When it is
-/// deleted later, the managers are ordered to replace their DEKs again.
+/// Notes that these versions were shredded, in each encrypted copy of their values that is kept for the retire hook.
+/// When such a copy is deleted later, the managers must replace their disks' encryption keys (DEKs) again.
 pub(in crate::apply) fn mark_shredded(transaction: &mut Transaction<'_>, id: &SecretId, versions: &[u32]) {
     for key in keys_where(transaction, id, |key, _| versions.contains(&key.version)) {
         edit(transaction, &key, |credential| {

@@ -257,8 +257,8 @@ fn describe_update(state: &State, secret: &Secret, new: &UpdateSecret) -> Change
     changes
 }
 
-/// Changes how long a secret keeps old versions, and the schedule that creates new ones. If the secret stops following
-/// a database role, the accounts that are in use are no longer tracked, and will not be disabled.
+/// Changes how long a secret keeps old versions, and the schedule that creates new ones. If the secret stops getting
+/// its values from a database role, wardroom forgets the accounts in use, and will not disable them.
 pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRetention) -> Result<(), Refusal> {
     let secret = transaction.state.require(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
@@ -354,7 +354,7 @@ fn check_schedule(schedule: &Schedule, max_age_ms: u64) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Describes who creates the next value, for the audit record.
+/// Describes what creates a secret's next value automatically, such as `hook NAME`, for the audit record.
 fn describe_schedule(schedule: Option<&Schedule>) -> String {
     match schedule {
         None => "nobody".to_owned(),

@@ -293,7 +293,8 @@ fn end_attempt(
     Ok(())
 }
 
-/// Destroys every old version that has the value of the retired version, and removes them from the hook's record.
+/// Destroys every old version with the same value as version `retired_number`, now that the retire hook has revoked
+/// that value at its provider.
 fn destroy_retired_value(
     transaction: &mut Transaction<'_>,
     id: &SecretId,
@@ -378,7 +379,8 @@ pub(in crate::apply) fn audit_unretired_versions(
     }
 }
 
-/// Changes the record of the hook's runs for a version, and creates it if necessary.
+/// Changes what is recorded about running the secret's retire hook for version `number`: whether it is running, and its
+/// failures. Does nothing if the secret has no retire hook.
 fn edit_attempt(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, edit: impl FnOnce(&mut RetireAttempt)) {
     let Some(mut hook) = transaction.state.retire_hooks().get(id).cloned() else { return };
     edit(hook.attempts.entry(number).or_default());

@@ -29,8 +29,8 @@ use crate::store::indexes::UNCONFIRMED_COPIES;
 use crate::store::{Feature, State};
 
 const PATHS_CHARACTERS_MAX: usize = 4_096;
-/// The placeholder that is used as the target (file name) in the record of a copy in rendered files. No real target
-/// contains `..`, so a worker's receipt can never refer to this record.
+/// The placeholder target (file name) in the record of a secret value that `wardroom render` writes into other files.
+/// No real target contains `..`, so a worker's receipt can never refer to this record.
 const RENDERED_TARGET: &str = "../rendered";
 
 /// Starts to track a file as an unconfirmed copy, because its node is being removed and will never confirm the erasure.
@@ -108,8 +108,8 @@ fn start_tracking(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder
     true
 }
 
-/// Counts a copy without giving it a record of its own, because its version already has `COPY_RECORDS_MAX` such
-/// records.
+/// Counts one more copy of a secret value whose erasure no worker will confirm, without recording where it is. This is
+/// for a version that already has `COPY_RECORDS_MAX` such copies on record.
 ///
 /// The count is kept in one extra record for the version, whose key has an empty node, task and target.
 fn count_copy_without_record(transaction: &mut Transaction<'_>, copy_key: &FileRecordKey, secret_name: String) {
@@ -164,7 +164,8 @@ fn can_count_as_erased(transaction: &Transaction<'_>, key: &FileRecordKey, copy:
     !task_has_version
 }
 
-/// Deletes the record of a copy together with its file record.
+/// Stops tracking a copy of a secret value whose erasure no worker will confirm. Deletes both entries under `key`: the
+/// `UnconfirmedCopy`, which says where the value is, and the `FileRecord`, which marks it as not erased.
 fn remove(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
     store(transaction, key, None);
     transaction.remove_file_record(key);

@@ -77,7 +77,7 @@ pub(in crate::apply) fn apply_reports(transaction: &mut Transaction<'_>, node: &
     }
 }
 
-/// A Swarm copy as it was recorded before the report.
+/// What the state said about a secret value in a Docker Swarm before the worker's current report was applied.
 struct RecordedCopy {
     key: FileRecordKey,
     copy: SwarmCopy,
@@ -130,7 +130,8 @@ fn recorded_copies(transaction: &Transaction<'_>, service: &str, swarm_id: &str)
         .collect()
 }
 
-/// Stores a reported copy under `key` in place of the `recorded` one, and audits the differences.
+/// Stores what a worker has reported about a secret value in a Docker Swarm, replacing the earlier record (`recorded`)
+/// if there is one. Audits where in the Swarm the value has appeared or disappeared.
 fn update_record(
     transaction: &mut Transaction<'_>,
     key: &FileRecordKey,
@@ -174,8 +175,8 @@ fn swarm_copy<'a>(transaction: &'a Transaction<'_>, key: &FileRecordKey) -> Opti
     transaction.state.unconfirmed_copy(key)?.swarm()
 }
 
-/// Whether the version in `copy_key` is still being delivered to the task. If so, a report that does not mention the
-/// copy may simply have been made too early.
+/// Whether the secret version in `copy_key` is still being delivered to the task. If so, the task may yet copy it into
+/// its Docker Swarm, although its last report does not list it there.
 fn is_being_delivered(transaction: &Transaction<'_>, task: &TaskId, copy_key: &FileRecordKey) -> bool {
     let mut file_records = transaction.state.file_records_of_task(task);
     file_records.any(|(key, file_record)| key.has_same_version(copy_key) && file_record.is_being_delivered())

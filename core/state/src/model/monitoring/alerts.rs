@@ -90,7 +90,7 @@ pub struct Destination {
     pub kind: ReceiverKind,
     /// The host name in the receiver's URL, or the name of the hook program if the receiver is a hook.
     pub target: String,
-    /// The address, encrypted with the cluster's master key.
+    /// The URL to which alerts are sent, encrypted with the cluster's master key.
     pub encrypted_address: Vec<u8>,
     /// The key that signs the messages, encrypted with the cluster's master key.
     pub encrypted_key: Option<Vec<u8>>,
@@ -113,7 +113,7 @@ pub struct Receiver {
     pub failure: Option<(i64, String)>,
 }
 
-/// The result of an attempt to reach a receiver.
+/// The result of an attempt to send alerts, a heartbeat or a test message to a receiver, such as a webhook.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Delivery {
     /// The receiver has accepted all messages up to this number.

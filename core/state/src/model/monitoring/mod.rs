@@ -36,7 +36,8 @@ impl Monitoring {
     }
 }
 
-/// The settings of alerts. In the state, `None` means the default. In a command, it leaves the setting unchanged.
+/// The settings of alerts. A field that is `None` means the default when these are the stored settings, and "unchanged"
+/// when they are part of a command.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MonitoringSettings {
     pub delay_ms: Option<u64>,
@@ -62,6 +63,7 @@ pub struct FormerOperator {
     pub actor: String,
     pub removed_at_ms: i64,
     pub patterns: Vec<String>,
-    /// The secrets that the operator could read although their names do not match `patterns`.
+    /// The secrets that the operator's team did not own, but that it could read because a service of the team used
+    /// them.
     pub shared: Vec<SecretId>,
 }

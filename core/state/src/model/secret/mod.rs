@@ -30,7 +30,7 @@ pub struct Secret {
     pub lease_ms: u64,
     /// How long a superseded version is kept before it is destroyed. 0 means that there is no time limit.
     pub keep_ms: u64,
-    /// How the worker processes a value before it writes the file.
+    /// Whether the worker expands the value as a template before it writes the secret's file.
     pub template: Template,
     /// How the next value is created once the current version has reached its maximum age.
     pub schedule: Option<Box<Schedule>>,
@@ -103,7 +103,7 @@ impl Schedule {
     }
 }
 
-/// One immutable version.
+/// One version of a secret. Its value never changes, but is deleted when the version is revoked or destroyed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Version {
     pub id: VersionId,
@@ -237,7 +237,7 @@ pub struct RetireAttempt {
     /// service can be pinned to it.
     pub is_running: bool,
     pub failures: u32,
-    /// The time and the reason of the last failure.
+    /// When the retire hook last failed for this version. `error` has the reason.
     pub failed_at_ms: i64,
     pub error: String,
 }
