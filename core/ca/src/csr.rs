@@ -28,7 +28,7 @@ pub struct KeyRequest {
     pub key_fingerprint: String,
 }
 
-/// Why a request is refused.
+/// Why a certificate signing request is refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RequestError {
     #[error("it is longer than {REQUEST_CHARACTERS_MAX} characters")]
@@ -42,7 +42,7 @@ pub enum RequestError {
 }
 
 impl KeyRequest {
-    /// Creates a key and its request.
+    /// Creates a new private key, and a certificate signing request for it.
     pub fn generate(random: &dyn Random) -> Self {
         Self::with_key(new_key(random)).expect("a new key can be parsed and can sign")
     }

@@ -19,7 +19,8 @@ const BEGIN: &str = "-----BEGIN ";
 const LABELS: [&str; 4] = ["CERTIFICATE", "TRUSTED CERTIFICATE", "X509 CERTIFICATE", "PKCS7"];
 /// The maximum number of certificates that are read from a value. A system's list of trusted CAs has fewer.
 const CERTIFICATES_MAX: usize = 500;
-/// The maximum number of positions at which we try to parse a certificate, which limits the time spent on other data.
+/// The most byte offsets in a secret's value at which to try parsing a certificate. This limits the time spent on
+/// values that are not certificates.
 const PARSE_ATTEMPTS_MAX: usize = 4 * CERTIFICATES_MAX;
 /// The maximum number of certificates in a chain. The limit also ends the search if issuers form a cycle.
 const CHAIN_LEN_MAX: usize = 8;
@@ -63,8 +64,8 @@ impl fmt::Display for CertificateProblem {
 }
 
 impl ForeignCertificate {
-    /// Summarizes the certificates in a value, or returns `None` if it has none. They may be in any order, and may be
-    /// PEM (also indented or inside JSON), DER, or part of an unencrypted container.
+    /// Summarizes the certificates in a secret's value, or returns `None` if it has none. They may be in any order, and
+    /// may be PEM (also indented or inside JSON), DER, or part of an unencrypted format such as PKCS#7.
     pub fn from_value(value: &[u8]) -> Option<Self> {
         Certificates::from_value(value).summary()
     }

@@ -66,7 +66,7 @@ impl JoinTls {
 }
 
 impl RootPin {
-    /// Returns the certificate in `chain` that has this digest.
+    /// Returns the certificate in `chain` whose SHA-256 hash equals this `RootPin`.
     fn find_in<'a, 'b>(self, chain: &'a [CertificateDer<'b>]) -> Option<&'a CertificateDer<'b>> {
         chain.iter().find(|certificate| self.matches_root(certificate))
     }

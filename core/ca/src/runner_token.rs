@@ -14,7 +14,7 @@ const SEPARATOR: &str = "~";
 /// The whitespace and quotes that may end up around a token when it is copied.
 const PADDING: &[u8] = b" \t\r\n\"'`";
 
-/// Why a text is not a runner token. The error does not contain the text.
+/// Why a text is not a valid token for a short-lived worker, such as a CI job. The error does not contain the text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RunnerTokenError {
     #[error("it is empty")]
@@ -67,8 +67,8 @@ impl RunnerToken {
         Ok(Self { managers, join, needs_identity })
     }
 
-    /// Formats the token as a prefix, the managers' addresses, `-`, and the join token without its own prefix. The new
-    /// prefix tells whether a CI job must also prove its identity. The text is as secret as the token itself.
+    /// Formats the token as a prefix, the managers' addresses, `-`, and the join token without `SWMTKN-1-`. The prefix
+    /// is `CI_PREFIX` if `needs_identity` is set, and `RUNNER_PREFIX` otherwise. The text is as secret as the token.
     pub fn text(&self) -> SecretBytes {
         let managers = self.managers.join(SEPARATOR);
         let join = self.join.text();

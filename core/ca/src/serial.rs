@@ -8,12 +8,12 @@ use sha2::{Digest, Sha256};
 
 use crate::issue::IssueRequest;
 
-/// The first byte of a serial number that contains a state index. Older certificates have shorter serial numbers, which
-/// contain only a digest.
+/// The first byte of a serial number that records the Raft index at which the holder's role was looked up. Older
+/// certificates have shorter serial numbers, which contain only a hash.
 const HAS_STATE_INDEX: u8 = 1;
 /// The most bytes that a serial number may have (RFC 5280).
 const SERIAL_BYTES: usize = 20;
-/// The state index of a certificate whose role was not looked up in the replicated state.
+/// Takes the place of the Raft index in a serial number if the holder's role was not read from the replicated state.
 pub(crate) const NO_STATE_INDEX: u64 = 0;
 
 /// Builds a certificate's serial number from a marker byte, `state_index`, and a hash of the request and the key.

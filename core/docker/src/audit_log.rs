@@ -16,7 +16,7 @@ use wardroom_keys::hex;
 
 use crate::objects::AnySpec;
 
-/// The name of the config whose labels contain the records.
+/// The name of the Docker config in whose labels the audit log is stored.
 pub(crate) const NAME: &str = "wardroom-audit";
 /// The name of a record's label is this prefix, followed by the record's sequence number.
 const LABEL_PREFIX: &str = "com.wardroom.audit.";

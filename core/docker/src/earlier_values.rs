@@ -11,14 +11,15 @@ use wardroom_api::v1::{Plan, Secret, VersionState};
 /// the secret leaves the label as it is.
 pub const DEPLOYED_LABEL: &str = "com.wardroom.stack.version";
 
-/// Why a stack deployment must not make the value in its local secret file the secret's current value.
+/// Why deploying a stack must skip a secret that the stack reads from a local file: the file's value might undo a
+/// rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Replaced {
-    /// The file still holds the value of the version with this number, and the secret has been rotated to another value
-    /// since the last deployment.
+    /// The stack's local secret file still holds the value of the version with this number, but the secret has been
+    /// rotated to another value since the stack was last deployed.
     Since(u32),
-    /// The version with this number is the one that was last deployed from the file, but it has been deleted. There is
-    /// nothing to compare the file with, so it is unknown whether the file has changed.
+    /// The secret version with this number was the last one deployed from the stack's local file, but has been deleted.
+    /// There is nothing to compare the file with, so it is unknown whether the file has changed.
     Unknown(u32),
 }
 
@@ -80,7 +81,7 @@ fn version_with_same_value(secret: &Secret, plan: &Plan) -> Option<u32> {
     if was_rolled_back { None } else { Some(number) }
 }
 
-/// Returns the plan's checks that compare the new value with earlier values.
+/// Returns what a rotation's `plan` has found by comparing the new value with the secret's earlier values.
 fn value_checks(plan: &Plan) -> impl Iterator<Item = ValueCheck<'_>> {
     plan.checks.iter().filter_map(|check| ValueCheck::parse(&check.text))
 }

@@ -11,7 +11,7 @@ use wardroom_api::v1::{FileRecord, UnconfirmedCopy};
 use wardroom_engine::objects::Labels;
 use wardroom_engine::{Engine, EngineError};
 
-/// The name of the config whose labels contain the lost copies.
+/// The name of the Docker config whose labels list the secret files that may remain on removed nodes.
 pub(crate) const NAME: &str = "wardroom-lost-copies";
 const LABEL_PREFIX: &str = "com.wardroom.lost.";
 
@@ -42,7 +42,8 @@ impl LostCopy {
         format!("{} on the removed node {}", self.task_name, self.hostname)
     }
 
-    /// Converts the copy into a file record whose erasure will never be confirmed.
+    /// Describes this secret file on a removed node as the API's `FileRecord`, with `never_confirmed` set because that
+    /// node will never confirm the file's erasure.
     pub(crate) fn file_record(&self) -> FileRecord {
         let location = self.location();
         let Self { node_id, hostname, task_id, task_name, secret_id, secret_name, version, target, since_ms } =
@@ -62,13 +63,14 @@ impl LostCopy {
         }
     }
 
-    /// Returns the name of the label that stores this copy. The same file always gets the same name.
+    /// Returns the name of the Docker label in which this `LostCopy` is stored. The same secret file always gets the
+    /// same name.
     fn label(&self) -> String {
         format!("{LABEL_PREFIX}{}", wardroom_keys::hex(&Sha256::digest(self.file_record().id())[..16]))
     }
 }
 
-/// Reads the lost copies from the labels of their config.
+/// Reads the list of secret files that may remain on removed nodes, from the labels of the Docker config `NAME`.
 pub(crate) fn read(labels: &Labels) -> Vec<LostCopy> {
     labels
         .iter()
@@ -77,7 +79,8 @@ pub(crate) fn read(labels: &Labels) -> Vec<LostCopy> {
         .collect()
 }
 
-/// Records the copies in Docker, and creates the config for them if necessary.
+/// Records that these secret files may remain on removed nodes, as labels of the Docker config `NAME`. Creates that
+/// config if necessary.
 pub(crate) async fn add(engine: &Engine, copies: &[LostCopy]) -> Result<(), EngineError> {
     if copies.is_empty() {
         return Ok(());
@@ -98,7 +101,7 @@ pub(crate) async fn add(engine: &Engine, copies: &[LostCopy]) -> Result<(), Engi
     Ok(())
 }
 
-/// Deletes the records of the copies from Docker.
+/// Deletes the Docker labels which record that these secret files may remain on removed nodes. No file is erased.
 pub(crate) async fn remove(engine: &Engine, copies: &[LostCopy]) -> Result<(), EngineError> {
     if copies.is_empty() {
         return Ok(());

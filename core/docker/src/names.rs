@@ -36,7 +36,7 @@ pub fn display_name(name: &str) -> &str {
     name.strip_prefix(CONFIG_PREFIX).unwrap_or(name)
 }
 
-/// Returns `configs` or `secrets`: the path in Docker's API under which the versions of `name` are found.
+/// Returns the collection in Docker's API, `configs` or `secrets`, for a name such as `config/app` or `db`.
 pub(crate) fn collection(name: &str) -> &'static str {
     if name.starts_with(CONFIG_PREFIX) { "configs" } else { "secrets" }
 }

@@ -55,7 +55,7 @@ pub(crate) struct RotatedService {
     /// Whether the service was already failing when it got the new version.
     #[serde(default)]
     pub(crate) was_failing: bool,
-    /// Whether all tasks of the service have run with the new version for the monitor time.
+    /// Whether all tasks of the service have run with the new version for as long as its `--update-monitor` requires.
     #[serde(default)]
     pub(crate) has_settled: bool,
 }
@@ -125,7 +125,8 @@ impl Journal {
         self.phase == Phase::RollingBack && StuckRollback::parse(&self.failure_reason).is_some()
     }
 
-    /// Whether the rotation is neither over nor stuck.
+    /// Whether the rotation can still make progress: it has not ended, and is not stuck in a rollback that Docker has
+    /// refused.
     pub(crate) fn is_running(&self) -> bool {
         !self.is_over() && !self.is_stuck()
     }
@@ -144,8 +145,8 @@ impl Journal {
         self.from.id == version_id || previous_versions.any(|version| version.id == version_id)
     }
 
-    /// Returns Docker's id of the version that the service should have. That is `new_id`, except in a rollback, where
-    /// it is the version that the first of the service's rotated files had before, if the journal has recorded one.
+    /// Returns Docker's id of the secret version that the service should have. That is `new_id`, except in a rollback,
+    /// where it is the first entry of the service's `previous_versions`, if there is one.
     pub(crate) fn target_version_id<'a>(&self, service: &'a RotatedService, new_id: &'a str) -> &'a str {
         match service.previous_versions.values().next() {
             Some(previous_version) if self.is_rollback() => &previous_version.id,

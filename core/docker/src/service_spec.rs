@@ -229,7 +229,8 @@ fn network_json(run: &RunSpec, name: &str) -> Value {
     attachment
 }
 
-/// Converts grants into Docker's references. `noun` is `Secret` or `Config`.
+/// Returns the `Secrets` or `Configs` entries of Docker's service spec for these grants. `noun` is `Secret` or
+/// `Config`.
 fn references_json(noun: &str, grants: &[&Grant]) -> Vec<Value> {
     grants.iter().map(|grant| reference_json(noun, &grant.secret_id, display_name(&grant.secret_name), grant)).collect()
 }

@@ -78,7 +78,7 @@ impl SegmentCipher {
         mac(self.chain_key.bytes(), &[b"record", previous, header, tag])
     }
 
-    /// Computes the MAC of the segment's header, which is also the segment's first chain value.
+    /// Computes the MAC of a log segment's header. The chain of MACs that links the segment's records starts from it.
     pub fn header_mac(&self, header: &[u8]) -> [u8; 32] {
         mac(self.chain_key.bytes(), &[b"header", header])
     }

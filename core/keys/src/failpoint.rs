@@ -6,7 +6,8 @@
 //!
 //! A test in the same process can also register a closure for a point, for example to copy the disk at that moment.
 
-/// Marks the failpoint `name`, and runs whatever a test has set for it.
+/// Marks a point in the code at which a test can inject a crash or run a closure, selected by `name`. Does nothing in
+/// release builds.
 #[inline]
 pub fn reach(name: &str) {
     #[cfg(debug_assertions)]

@@ -22,7 +22,7 @@ const RECEIPT_KEY_LEN: usize = 32;
 /// All messages can have the same nonce, because each key encrypts only one of them.
 const NONCE_FOR_ONE_TIME_KEY: [u8; NONCE_LEN] = [0; NONCE_LEN];
 
-/// Why a stream cannot transfer values.
+/// Why secret values cannot be encrypted or decrypted on a stream from a manager to a worker.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum TransitError {
     #[error("the remote side sent an invalid encryption key; check that both sides run the same version of wardroom")]
@@ -31,7 +31,8 @@ pub enum TransitError {
     Value(#[source] CipherError),
 }
 
-/// The X25519 key pair that one end of a stream contributes to the key agreement. It can be used only once.
+/// The X25519 key pair with which a manager or a worker agrees on the keys for one stream of secret values between
+/// them. It can be used only once.
 pub struct TransitOffer {
     secret: Key,
     public: [u8; 32],
@@ -86,7 +87,8 @@ fn parse_public_key(bytes: &[u8]) -> Result<[u8; 32], TransitError> {
     bytes.try_into().map_err(|_| TransitError::Key)
 }
 
-/// Produces a new key for each value of a stream. Earlier keys cannot be computed from its current state.
+/// Produces a new encryption key for each secret value that is sent to a worker. Earlier keys cannot be computed from
+/// its current state.
 struct KeyChain(Key);
 
 impl KeyChain {
@@ -98,7 +100,7 @@ impl KeyChain {
     }
 }
 
-/// Encrypts the values of one stream, in the order in which they are sent.
+/// Encrypts the secret values on one stream from a manager to a worker, in the order in which they are sent.
 pub struct TransitEncryptor {
     keys: KeyChain,
 }
@@ -114,7 +116,8 @@ impl TransitEncryptor {
     }
 }
 
-/// Decrypts the values of one stream, in the order in which they were encrypted. No value may be skipped.
+/// Decrypts the secret values that a worker receives on one stream, in the order in which the manager encrypted them.
+/// No value may be skipped.
 pub struct TransitDecryptor {
     keys: KeyChain,
 }

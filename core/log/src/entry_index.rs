@@ -38,7 +38,7 @@ pub(crate) struct EntryIndex {
     pub(crate) is_low_on_space: bool,
     /// The number of bytes that are still available for entries in the current segment.
     pub(crate) current_segment_space: u64,
-    /// The number of bytes that are available for entries in the next segment, or 0 if that is not prepared yet.
+    /// How many bytes of Raft entries fit into the log's next segment file, or 0 if that file has not been created yet.
     pub(crate) next_segment_space: u64,
     pub(crate) sync_times: SyncTimes,
     /// The error that every write gets after the writer has failed or stopped.

@@ -8,7 +8,7 @@ use thiserror::Error;
 /// Why the log could not write or read records. If a write fails, no record of its batch was acknowledged.
 #[derive(Clone, Debug, Error)]
 pub enum LogError {
-    /// The log is unchanged, and the write may be tried again.
+    /// The disk is full. The log is unchanged, and the write may be tried again.
     #[error(
         "no space left on the device for log segment {segment}: nothing was written; free up space on the manager's \
          disk and try again"

@@ -66,7 +66,8 @@ impl Record {
         }
     }
 
-    /// Encodes the record's plaintext. Only a purge stores `first_kept_segment`, the oldest segment still needed.
+    /// Serializes the record, without encrypting it. `first_kept_segment`, the number of the oldest log segment that is
+    /// still needed, is stored only in a `PurgeUpTo` record.
     pub(crate) fn encode(&self, first_kept_segment: u64) -> Vec<u8> {
         let mut out = Vec::with_capacity(self.plaintext_len());
         match self {
@@ -127,7 +128,8 @@ pub(crate) struct Marks {
 }
 
 impl Marks {
-    /// Updates the marks with a new record. A purge is ignored if the log is already purged further.
+    /// If `record` is a Raft vote, a commit position or a purge, remembers it as the latest of its kind. A purge is
+    /// ignored if the log is already purged further.
     pub(crate) fn apply(&mut self, record: &Record) {
         match record {
             Record::Vote(vote) => self.vote = Some(vote.clone()),

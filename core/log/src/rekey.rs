@@ -25,7 +25,8 @@ pub struct Rekeyed {
 pub struct EpochUsage {
     pub epoch: u32,
     pub segments: u64,
-    /// The size of these segments. The current segment counts only as far as it has been written.
+    /// The total size of the log segments that are encrypted under this epoch's key. The segment that is being appended
+    /// to counts only as far as it has been written.
     pub bytes: u64,
     pub records: u64,
 }

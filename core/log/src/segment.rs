@@ -142,7 +142,8 @@ impl Header {
         Ok(header)
     }
 
-    /// Returns the header's MAC, which is the segment's first chain value, or `None` if the MAC is wrong.
+    /// Verifies the MAC of a segment's header, and returns it, or `None` if it is wrong. The chain of MACs that links
+    /// the segment's records starts from it.
     pub(crate) fn verify_mac(bytes: &[u8; HEADER_LEN], cipher: &SegmentCipher) -> Option<[u8; 32]> {
         let (fields, mac) = bytes.split_at(MAC_AT);
         if cipher.header_is_authentic(fields, mac) { Some(field_at(bytes, MAC_AT)) } else { None }

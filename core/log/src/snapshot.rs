@@ -333,7 +333,7 @@ impl<'a> SnapshotWriter<'a> {
 pub struct SnapshotReader {
     /// The metadata that was passed to [`Snapshots::save`].
     pub meta: Vec<u8>,
-    /// The size of the data in bytes.
+    /// The size of the snapshot's decrypted data in bytes, without `meta`.
     pub bytes: u64,
     /// The range of the plaintext that has not been read yet.
     unread: Range<u64>,

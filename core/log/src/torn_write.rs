@@ -19,14 +19,14 @@ const ZERO_RUN_LEN: usize = 12;
 /// is at least this far ahead of the expected one, they are taken to be random ciphertext.
 const BATCH_SEQS_MAX: u64 = 1 << 24;
 
-/// What follows the last valid record of the last segment.
+/// What recovery has found after the last valid record in the log's newest segment file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Tail {
     /// Only zeros follow, so the log ends here.
     Clean,
-    /// An unfinished batch. The bytes up to `end` have to be overwritten with zeros.
+    /// A write that a crash has interrupted. The bytes up to the offset `end` have to be overwritten with zeros.
     Torn { end: usize },
-    /// The data was once written completely, and has changed since.
+    /// The bytes after the last valid record are corrupt in a way that an interrupted write cannot explain.
     Damaged,
 }
 

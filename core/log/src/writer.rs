@@ -186,7 +186,8 @@ async fn sleep_if_simulated(delay: Duration) {
     }
 }
 
-/// Collects `first` and the queued writes after it, until the queue is empty, the batch is full or a request follows.
+/// Collects `first` and the queued writes after it, until the queue is empty, the batch is full, or the next message is
+/// a `Request` (such as `Stop`) instead of a write.
 fn collect_batch(first: Message, messages: &mut mpsc::UnboundedReceiver<Message>) -> Batch {
     let mut batch = Batch::default();
     let mut total_bytes = 0;

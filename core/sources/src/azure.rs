@@ -112,7 +112,8 @@ impl VaultError {
     }
 }
 
-/// Reads the secret at `path`, or one field of it. For a test, only checks that the vault accepts the credentials.
+/// Reads the secret at `path`, or one field of it. If `request.is_credentials_test` is set, only checks that the vault
+/// accepts the credentials.
 pub(crate) async fn read(
     request: &SourceRequest<'_>,
     path: &str,
@@ -176,8 +177,8 @@ async fn get_json<T: DeserializeOwned>(
     serde_json::from_slice(response.body.expose()).map_err(|_| SourceError::wrong_endpoint(response.status, "Azure"))
 }
 
-/// Lists the names that begin with a prefix, except for the secrets of certificates. Requests no further page once
-/// there are more than [`LISTED_MAX`] names.
+/// Lists the names of the vault's secrets that begin with `prefix`, except those that Azure manages as part of a
+/// certificate. Requests no further page once there are more than [`LISTED_MAX`] names.
 pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
     let endpoint = request.definition.require(Key::Endpoint)?.trim_end_matches('/');
     let mut url = format!("{endpoint}/secrets?api-version={API_VERSION}");

@@ -67,7 +67,7 @@ pub enum Key {
     /// Set if the source has no stored credentials, and instead uses the cloud identity (such as an AWS IAM role) of
     /// the virtual machine or container in which a manager runs.
     Role,
-    /// The address of the service that issues the role's credentials, if it is not the cloud's default address.
+    /// The address from which the credentials of the machine's cloud role are fetched, if it is not the default one.
     RoleEndpoint,
     User,
     Password,
@@ -102,7 +102,7 @@ pub(crate) enum CloudRoleHolder {
     Container,
 }
 
-/// Why a stored definition cannot be used.
+/// Why the stored settings of a source, such as Vault or a database, cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum DefinitionError {
     #[error("its {} is missing; add the source again", format!("{:?}", .0).to_lowercase())]

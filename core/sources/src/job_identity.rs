@@ -126,9 +126,9 @@ type SharedKeyCache = Arc<tokio::sync::Mutex<KeyCache>>;
 /// The results of fetching the keys of one issuer. A failed attempt does not discard the keys that were fetched before.
 #[derive(Default)]
 struct KeyCache {
-    /// The time and the keys of the last successful attempt.
+    /// When the token issuer's public keys were last fetched successfully, and those keys.
     last_success: Option<(Instant, Arc<Keys>)>,
-    /// The time and the result of the last attempt.
+    /// When wardroom last tried to fetch the token issuer's public keys, and the result.
     last_attempt: Option<(Instant, Result<Arc<Keys>, SourceError>)>,
 }
 

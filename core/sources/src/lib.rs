@@ -180,8 +180,9 @@ impl Sources {
         })
     }
 
-    /// Makes the database refuse new logins to one of the two accounts of a path, and removes its password. Open
-    /// sessions continue. Succeeds without a change if the account does not exist, or belongs to somebody else.
+    /// Makes the database refuse new logins to `account`, one of the two accounts of the role in `path`, and removes
+    /// its password. Open sessions continue. Succeeds without a change if the account does not exist, or somebody else
+    /// has created it.
     pub fn disable_account<'a>(
         &'a self,
         definition: &'a Definition,

@@ -56,7 +56,7 @@ pub(crate) fn ca_certificate(definition: &Definition) -> Option<String> {
     certificate_and_key.split("-----BEGIN PRIVATE KEY").next().map(str::to_owned)
 }
 
-/// Parses the path of a certificate, which lists its host names and IP addresses, separated by commas.
+/// Splits `path`, such as `db.example.org,10.0.0.5`, into the host names and IP addresses to issue a certificate for.
 fn parse_names(path: &str) -> Result<Vec<String>, SourceError> {
     let names: Vec<String> = path.split(',').map(|name| name.trim().to_owned()).collect();
     if let Some(invalid_name) = names.iter().find(|name| !is_host_name_or_ip(name)) {
@@ -75,7 +75,8 @@ fn is_host_name_or_ip(name: &str) -> bool {
     is_host_name || name.parse::<IpAddr>().is_ok()
 }
 
-/// Checks that a certificate could be issued for the names in a path. An empty path only tests the source, and passes.
+/// Checks that `path` is a comma-separated list of valid host names or IP addresses for a certificate. An empty path
+/// passes, because it is used to test the source without issuing anything.
 pub(crate) fn check_path(path: &str) -> Result<(), SourceError> {
     if !path.is_empty() {
         parse_names(path)?;

@@ -101,7 +101,8 @@ impl Store<'_> {
         format!("{mount_path}/{section}/{path_in_store}")
     }
 
-    /// The end of an error message that suggests `--kv 1`. It is empty if the version of the store is known.
+    /// Returns advice to append to an error message, which suggests `--kv 1`. It is empty if Vault's KV version is
+    /// known.
     fn kv_version_hint(&self) -> &'static str {
         if self.kv_version.is_none() { "; for a KV version 1 store, add the source with --kv 1" } else { "" }
     }
@@ -144,7 +145,7 @@ struct TokenLifetime {
     expires_at: Option<Timestamp>,
 }
 
-/// Reads the secret at `path`, or one field of it. For a test, only checks that the source can log in.
+/// Reads the secret at `path`, or one field of it. If `request.is_credentials_test` is set, only checks the login.
 ///
 /// If the read is denied and used a cached token that may no longer be valid, this logs in again and reads once more.
 pub(crate) async fn read(
@@ -486,7 +487,7 @@ async fn is_token_valid(
     }
 }
 
-/// What identifies the source in a request to Vault.
+/// How a request to Vault is authenticated.
 enum Credentials<'a> {
     Token(&'a Token),
     /// The JSON body of a login. A login has no token, and no other request has a body.

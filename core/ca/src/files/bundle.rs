@@ -33,7 +33,7 @@ const KEY_HEADING: &str = "# key";
 /// The lines that divide a bundle into sections, in the required order.
 const HEADINGS: [&str; 4] = [TITLE_PREFIX, CERTIFICATE_HEADING, ROOTS_HEADING, KEY_HEADING];
 const KEY_LABEL: &str = "PRIVATE KEY";
-/// The largest file that is read as a bundle. A real bundle has only a few KiB.
+/// The size limit for an operator's credentials file (bundle). A real one has only a few KiB.
 const BYTES_MAX: u64 = 256 * 1024;
 const NAME_CHARACTERS_MAX: usize = 128;
 /// The maximum length of `host:port`. A DNS name has at most 253 characters, and a port five.
@@ -53,7 +53,7 @@ pub struct Bundle {
     pub managers: Vec<String>,
 }
 
-/// What is wrong with a bundle.
+/// What is wrong with the content of an operator's credentials file (bundle).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BundleFault {
     #[error("it is not an operator bundle, which starts with `# wardroom operator`")]
@@ -74,7 +74,7 @@ pub enum BundleFault {
     Mismatch,
 }
 
-/// Why a bundle could not be written or read.
+/// Why an operator's credentials file (bundle) could not be written or read.
 #[derive(Debug, thiserror::Error)]
 pub enum BundleError {
     #[error("cannot write {}: check that the directory exists, belongs to you and has free space", path.display())]

@@ -129,8 +129,8 @@ fn write_key_file(path: &Path, bytes: &[u8]) -> io::Result<()> {
     sync_parent_dir(path)
 }
 
-/// Erases the unencrypted key files if `storage` is encrypted, and the encrypted ones otherwise. Call it after `key`
-/// has been saved as `storage` selects.
+/// Erases the node's unencrypted key files if `storage` is encrypted, and the encrypted ones otherwise. Call it after
+/// `key` has been saved in the form that `storage` selects.
 ///
 /// It also updates the marker file `key.exposed`, which tells the node to replace its key. The marker is written if
 /// `key` was on the disk unencrypted until now, and removed if it names an earlier key.

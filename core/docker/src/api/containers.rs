@@ -24,7 +24,7 @@ use super::{ApiRequest, Body, ErrorResponse, json_response, logs};
 use crate::names::id_from_name;
 
 const TASK_ID_LABEL: &str = "com.docker.swarm.task.id";
-/// How long a request for tasks waits for the engine's list of containers.
+/// How long to wait for the Docker Engine's list of containers, which adds details to the tasks in a response.
 const ENGINE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A container in the engine's list.

@@ -23,7 +23,7 @@ use crate::names::{CONFIG_PREFIX, display_name, id_from_name};
 /// The filters that select an object by its name or id, as in `service=web`.
 const OBJECT_FILTERS: [&str; 10] =
     ["service", "secret", "config", "node", "network", "container", "daemon", "image", "plugin", "volume"];
-/// The other filters that Docker accepts.
+/// The filters of `GET /events` that Docker accepts in addition to `OBJECT_FILTERS`.
 const OTHER_FILTERS: [&str; 4] = ["event", "label", "scope", "type"];
 
 /// Handles `GET /events`. The response streams one line of JSON for each event, until the time in the `until` parameter
@@ -210,13 +210,14 @@ fn node_actor(node: &Node) -> Actor {
 /// this state, and every difference becomes an event.
 #[derive(Default)]
 struct KnownActors {
-    /// The actor of each object, by the object's id.
+    /// The last known state of each service, secret, node and network, by its id.
     actors: BTreeMap<String, Actor>,
     has_snapshot: bool,
 }
 
 impl KnownActors {
-    /// Applies a message from the cluster, and returns an event for each change. The first snapshot causes no events.
+    /// Updates the known objects from a message of the cluster's watch stream, and returns a Docker event for each
+    /// change. The first full list of objects (`Snapshot`) causes no events.
     fn apply(&mut self, message: WatchMessage) -> Vec<Event> {
         match message.body {
             Some(watch_message::Body::Snapshot(snapshot)) => {

@@ -15,7 +15,7 @@ use super::{ApiRequest, ErrorResponse};
 /// The visible fields of a container's spec. Variables, commands, health checks and mounts are left out, because people
 /// put passwords there.
 const VISIBLE_CONTAINER_FIELDS: [&str; 2] = ["Image", "Labels"];
-/// The visible fields of a task's spec.
+/// The fields of a task's spec that clients of the read-only socket may see.
 const VISIBLE_TASK_FIELDS: [&str; 5] = ["ContainerSpec", "Networks", "Placement", "Resources", "ForceUpdate"];
 /// More fields to remove from services and tasks, each as the JSON path of its parent and its name.
 ///

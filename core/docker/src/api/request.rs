@@ -167,8 +167,8 @@ impl Filters {
     }
 }
 
-/// Converts an entry of `Secrets` or `Configs` in a client's service spec into a grant. The id in the entry is that of
-/// a secret in wardroom as a whole, not that of one version.
+/// Converts an entry of `Secrets` or `Configs` in a client's service spec into a `Grant`, which gives the service that
+/// secret as a file. The entry's id identifies the wardroom secret, not one version of it.
 fn parse_grant(reference: &Reference) -> Grant {
     let file = service_spec::file_from_reference(reference);
     let is_config = file.secret_name.starts_with(CONFIG_PREFIX);

@@ -15,7 +15,7 @@ use std::sync::{Mutex, PoisonError};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
 
-/// The maximum number of objects whose specs are remembered.
+/// The maximum number of services and secrets in `SEEN_SPECS`. When it is full, a new entry replaces an existing one.
 const OBJECTS_MAX: usize = 20_000;
 
 /// The most recently seen spec of each service and secret, by the object's id. One process may serve several clusters,

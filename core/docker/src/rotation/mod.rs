@@ -57,7 +57,7 @@ pub(crate) enum MoveError {
 
 /// The result of one round of a rotation, in which the Swarm is read once and each service is advanced by one step.
 pub(crate) enum Round {
-    /// The round has changed something in the Swarm. The next round can start at once, with a fresh read.
+    /// Something in the Swarm has been changed. The rotation can read the Swarm again and continue at once.
     Changed,
     Waiting(Progress),
 }
@@ -141,8 +141,8 @@ pub(crate) async fn run(
     Ok(journal)
 }
 
-/// Reads the Swarm, runs one round of the rotation, and updates `journal`. Fails if another client has deleted the new
-/// version or changed the rotation's phase.
+/// Reads the Swarm, advances the rotation as far as is possible without waiting, and updates its stored progress,
+/// `journal`. Fails if another client has deleted the new version or changed the rotation's phase.
 async fn read_and_advance(
     poller: &Poller,
     new_version: &VersionName,
@@ -265,7 +265,7 @@ pub(crate) async fn store_journal(
     Ok(())
 }
 
-/// The state of the rotation's current phase after one round.
+/// Whether the rotation's current phase, such as updating the services or deleting the old version, has ended.
 enum PhaseOutcome {
     Finished,
     Unfinished(Round),
@@ -279,7 +279,7 @@ impl PhaseOutcome {
 }
 
 /// Updates each service of the rotation that can be updated now, checks the progress of the others, and records both in
-/// `journal_entries`. Returns whether the current phase has finished, has failed, or needs more rounds.
+/// `journal_entries`. Returns whether moving the services has finished, has failed, or needs another call.
 async fn move_services(
     engine: &Engine,
     rotation: Rotation<'_>,
@@ -421,8 +421,8 @@ async fn move_service(
     Ok(())
 }
 
-/// Deletes the old version, which takes several rounds. It first waits until no container has the version. Then it
-/// drops the previous specs that use the version, one service per round, so that no rollback can return to it.
+/// Deletes the secret's old version, which takes several calls. It first waits until no container has the version. Then
+/// it drops the previous specs that use the version, one service per call, so that no rollback can return to it.
 ///
 /// If the version cannot be deleted, the journal records why, and the phase ends anyway.
 async fn erase_old_version(

@@ -25,13 +25,14 @@ const UPDATES_MAX: u32 = 3;
 pub(crate) enum Step {
     /// The service needs nothing more from the rotation.
     Done,
-    /// The service has to be updated to the target version.
+    /// The service has to be updated to the secret's new version, or to the old one during a rollback.
     Move,
-    /// The rotation cannot continue with the service until the obstacle is gone.
+    /// The rotation has to wait with this service, for example because somebody else is deploying it.
     Wait(Obstacle),
-    /// Docker is still replacing the service's tasks, or the new tasks have not run for the monitor time yet.
+    /// Docker is still replacing the service's tasks, or the new tasks have not yet run for as long as the service's
+    /// `--update-monitor` requires.
     WaitForTasks(UpdateProgress),
-    /// The service does not work with the target version.
+    /// The service does not work with the secret version that the rotation has given it.
     Fail(MoveError),
 }
 

@@ -33,7 +33,7 @@ pub(crate) struct EngineObjects {
 pub(crate) struct TaskCounts {
     pub(crate) wanted: u32,
     pub(crate) running: u32,
-    /// The running tasks that have run for at least the service's monitor time.
+    /// How many of the running tasks have been running for as long as the service's `--update-monitor` requires.
     pub(crate) settled: u32,
 }
 
@@ -46,7 +46,7 @@ impl EngineObjects {
         secrets
     }
 
-    /// Returns Docker's own secrets and configs, each of which is one version.
+    /// Returns all Docker secrets and configs. wardroom treats each, such as `db_v2`, as one version of a secret.
     pub(crate) fn versions(&self) -> impl Iterator<Item = &Secret> {
         self.secrets.iter().chain(&self.configs)
     }
@@ -86,8 +86,8 @@ impl EngineObjects {
         Some(self.hostname_of(task).unwrap_or("a node that was removed"))
     }
 
-    /// Counts how many tasks a service should have, how many are running, and how many have run for the service's
-    /// monitor time.
+    /// Counts how many tasks a service should have, how many are running, and how many have been running for as long as
+    /// its `--update-monitor` requires.
     pub(crate) fn task_counts(&self, service_id: &str) -> TaskCounts {
         let any_version = None;
         self.task_counts_with_version(service_id, any_version)

@@ -80,12 +80,12 @@ fn service_unless_stopping<'a>(docker: &'a EngineObjects, task: &Task) -> Option
     if task.should_run() { docker.service(&task.service_id) } else { None }
 }
 
-/// The tasks that keep running with a secret.
+/// The tasks whose containers still have certain versions of a secret, and which Docker is not stopping.
 #[derive(Debug, PartialEq)]
 pub(crate) struct RemainingTasks {
     /// A description of each task, such as `web.2 on m1`.
     pub(crate) descriptions: Vec<String>,
-    /// The name of the first task's service.
+    /// The name of the service that the first task in `descriptions` belongs to.
     pub(crate) first_service: String,
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct SwarmSnapshot {
     /// A counter that increases whenever a read finds a change. Clients see it in place of a Raft index.
     pub(crate) index: u64,
     pub(crate) docker: EngineObjects,
-    /// The converted objects, by their kind and id.
+    /// The Swarm's objects, converted to wardroom's types, by their kind and id.
     pub(crate) objects: BTreeMap<(i32, String), Object>,
     pub(crate) managers: Vec<Result<ManagerStatus, ManagerLost>>,
     /// The error, if the read has failed. The snapshot then has no objects.

@@ -105,7 +105,8 @@ impl VersionedSecret {
         self.stored_versions().find(|version| version.docker.id == id)
     }
 
-    /// Whether Docker still has any version. If not, the secret is listed only because containers still have it.
+    /// Whether Docker still stores any version of this secret. A fully deleted secret is still listed as long as
+    /// containers have its files.
     pub(crate) fn has_stored_version(&self) -> bool {
         self.stored_versions().next().is_some()
     }

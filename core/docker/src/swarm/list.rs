@@ -102,7 +102,7 @@ impl Swarm {
         Ok(v1::ListResponse { index: snapshot.index, objects, ..Default::default() })
     }
 
-    /// Returns the status of each reachable manager, and lists the unreachable ones as lost.
+    /// Returns the status of each reachable Swarm manager. The unreachable ones are listed in the field `lost`.
     pub(super) async fn status(&self, _: v1::StatusRequest) -> CallResult<v1::StatusResponse> {
         let snapshot = self.snapshot().await?;
         let info = self.engine.info().await?;

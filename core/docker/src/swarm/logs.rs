@@ -75,7 +75,7 @@ fn parse_stream(body: Incoming, task_names: TaskNames, has_terminal: bool) -> Lo
 
 struct LogReader {
     body: Incoming,
-    /// The start of a line or frame whose end has not arrived yet.
+    /// The bytes received from Docker that do not form a complete log message yet.
     buffer: Vec<u8>,
     task_names: TaskNames,
     has_terminal: bool,

@@ -63,8 +63,8 @@ pub(crate) fn rotated_services(docker: &EngineObjects, secret: &VersionedSecret)
     services
 }
 
-/// Collects the warnings for a plan. Each field is one kind of warning, and lists the services that it applies to. The
-/// last field lists the stacks that the services belong to.
+/// The warnings to show before a rotation or revocation replaces tasks. Each field is one kind of warning, and lists
+/// the services that it applies to. `stacks` lists the stacks of the changed services instead.
 #[derive(Default)]
 struct Warnings {
     run_once: Vec<String>,
@@ -93,8 +93,9 @@ impl Warnings {
         }
     }
 
-    /// Returns one warning for each non-empty list, in the form `web, api: TEXT`. `stack_warning` is the text for the
-    /// list of stacks.
+    /// Returns one warning for each non-empty field, with its names first, as in
+    /// `web, api: already runs fewer tasks than it should`. `stack_warning` is the text that follows the names of the
+    /// stacks.
     fn into_checks(self, stack_warning: &str) -> Vec<PlanCheck> {
         let mut checks = Vec::new();
         for (names, text) in [
@@ -292,7 +293,8 @@ pub(crate) fn plan_node_drain(snapshot: &SwarmSnapshot, node_id: &str) -> Plan {
     plan
 }
 
-/// Plans the removal of a node. In addition to the plan for a drain, it warns about the secrets that the node may keep.
+/// Describes what removing a node would do. The plan is the same as for draining the node, plus a warning about the
+/// secrets that its containers may keep.
 pub(crate) fn plan_node_removal(snapshot: &SwarmSnapshot, node_id: &str) -> Plan {
     let mut secret_names = BTreeSet::new();
     for service in &snapshot.docker.services {

@@ -1,5 +1,5 @@
-//! Creates, rotates, revokes and removes secrets of a Docker Swarm. `plan` decides which services a rotation or
-//! a revocation changes, and whether it is allowed.
+//! Creates, rotates, revokes and removes secrets of a Docker Swarm. The module `plan` decides whether a rotation or a
+//! revocation is allowed, and which services it changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -335,7 +335,8 @@ impl Swarm {
         Ok(v1::ReadConfigResponse { data: decode_config(version)?, version: number })
     }
 
-    /// Changes the labels of all versions of a secret. Docker has none of the other settings in the request.
+    /// Changes the labels of all versions of a secret. Fails if the request changes anything else, such as a schedule,
+    /// because Docker has no such settings.
     pub(super) async fn update_secret(&self, request: v1::UpdateSecretRequest) -> CallResult<v1::UpdateSecretResponse> {
         let labels_only = v1::UpdateSecretRequest {
             reference: request.reference.clone(),

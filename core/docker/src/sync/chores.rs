@@ -149,9 +149,9 @@ impl<'a> ChorePlanner<'a, '_> {
         came_from_cluster || self.has_base_name(version)
     }
 
-    /// Returns the chore that deletes the version. If services could still roll back to the version, returns chores
-    /// that drop their previous specs instead, so that a later round can delete it. Returns nothing while a service
-    /// still needs the version.
+    /// Returns the cleanup step (chore) that deletes the version from Docker. If services could still roll back to the
+    /// version, returns steps that drop their previous specs instead, so that it can be deleted later. Returns nothing
+    /// while a service still needs the version.
     fn deletion_chores(&self, version: &'a Version) -> Vec<Chore<'a>> {
         let docker = self.docker;
         let id = &version.docker.id;

@@ -18,10 +18,10 @@ use crate::snapshot::versions::{Version, VersionedSecret};
 /// rotation records its own id there instead.
 const SYNC_UPDATE_AUTHOR: &str = "sync";
 
-/// The situation in which a secret is cleaned up. It determines which version the services should use.
+/// Which version the Swarm's services should use while a synced secret's old versions are cleaned up.
 #[derive(Clone, Copy)]
 pub(super) enum CleanupSituation<'a> {
-    /// The services should use `current`, which has the content of `file`.
+    /// The wardroom cluster's value, `file`, is stored in Docker as the version `current`. Services should use that.
     FileWritten { current: &'a Version, file: &'a SyncedFile },
     /// A rotation is moving the services to the version that is current in Docker.
     Rotating,
@@ -86,8 +86,8 @@ impl SwarmSync {
         }
     }
 
-    /// Carries out one chore. Returns whether the Swarm has changed since it was read. That is false only if the chore
-    /// is skipped: if Docker rejects a write as outdated, the service has changed anyway.
+    /// Carries out one cleanup step (`chore`), such as updating a service or deleting an old version. Returns true if
+    /// the Swarm must be read again. Returns false if it has skipped a service update that Docker rolled back before.
     async fn do_chore(
         &mut self,
         docker: &EngineObjects,
@@ -118,7 +118,8 @@ impl SwarmSync {
         Ok(true)
     }
 
-    /// Whether this task has already moved the service to the version `to`, and Docker has rolled that update back.
+    /// Whether wardroom has already tried to update the service to the secret version `to`, and Docker rolled that
+    /// back.
     fn was_move_rolled_back(&self, service: &Service, to: &VersionName) -> bool {
         let spec_before_move = self.specs_before_move.get(&(service.id.clone(), to.id.clone()));
         service.was_rolled_back_by_docker() && spec_before_move == Some(&service.spec.raw)
@@ -129,9 +130,9 @@ impl SwarmSync {
         secret.stored_versions().any(|version| ids.contains(&version.docker.id) && self.copies.is_revoked(version))
     }
 
-    /// Replaces the versions with the ids `from` in the service by the version `to`. Remembers the move for the report
-    /// and for [`Self::was_move_rolled_back`], and adds it to the audit log. Does nothing if the service has changed
-    /// since it was read.
+    /// Updates the service to use the secret version `to` instead of the versions with the ids `from`. Records the
+    /// update in the audit log, in `copies` and in `specs_before_move`. Does nothing if the service has changed since
+    /// it was read.
     async fn move_forward(
         &mut self,
         docker: &EngineObjects,

@@ -15,16 +15,17 @@ use crate::owner::{Owner, OwnerLabel, ValueId};
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{EngineObjects, held_secrets, runs_once};
 
-/// The maximum number of hostnames that a report lists for one service and value.
+/// The most hostnames that wardroom's managers are sent for one Swarm service that has a secret value.
 const HOSTNAMES_MAX: usize = 8;
 
 /// What a sync task knows about where the wardroom cluster's secret values are in the Docker Swarm: in which Docker
 /// secrets, and on which nodes.
 #[derive(Default)]
 pub(super) struct Copies {
-    /// The values in each Docker secret or config, by Docker's id of that object.
+    /// The versions of wardroom secrets that each Docker secret or config contains, by Docker's id of that object.
     values_by_docker_id: BTreeMap<String, Vec<ValueId>>,
-    /// Which values are in containers on which nodes. For a node that is down or removed, this is what was last known.
+    /// Which Swarm nodes have a container with which secret value. For a node that is down or removed, this is what was
+    /// last known.
     values_on_nodes: BTreeSet<NodeCopy>,
     /// The values that the wardroom cluster has destroyed.
     destroyed: BTreeSet<ValueId>,
@@ -57,10 +58,10 @@ enum NodeState {
 }
 
 impl NodeCopy {
-    /// Decides whether this copy must be remembered because its node is down or was removed. If so, returns the copy
-    /// with the node's state brought up to date.
+    /// Returns this record of a secret value on a node if that node is down or was removed, with `node_state` brought
+    /// up to date.
     ///
-    /// Returns `None` if the copy belongs to another Swarm, or if the node is ready. Nothing needs to be remembered
+    /// Returns `None` if the node belongs to another Swarm, or if it is ready. Nothing needs to be remembered
     /// about a ready node, because its tasks show which values it has.
     fn keep_if_unreachable(mut self, docker: &EngineObjects) -> Option<Self> {
         if self.swarm_id != docker.swarm.id {
@@ -151,7 +152,7 @@ impl Copies {
         }
     }
 
-    /// Forgets the copies on ready nodes, which can be worked out again from Docker's tasks. Copies on nodes that are
+    /// Forgets which secret values are on ready nodes, because Docker's tasks show that. The entries for nodes that are
     /// down or were removed are kept, as long as their value is listed in `values_by_docker_id`.
     fn keep_only_unreachable_copies(&mut self, docker: &EngineObjects) {
         let tracked_values: BTreeSet<&ValueId> = self.values_by_docker_id.values().flatten().collect();
@@ -162,7 +163,7 @@ impl Copies {
             .collect();
     }
 
-    /// Records a copy for each value in each container that Docker lists.
+    /// Adds an entry to `values_on_nodes` for each synced secret value in each container that Docker lists.
     fn add_copies_in_containers(&mut self, docker: &EngineObjects) {
         for task in docker.tasks.iter().filter(|task| task.has_container()) {
             let Some(node) = docker.node_of(task) else { continue };
@@ -215,8 +216,8 @@ impl Copies {
         self.values_of(version).iter().any(|value| self.destroyed.contains(value))
     }
 
-    /// Remembers that a service had fallen back to an earlier version, and that the sync task has updated it to
-    /// `version_id`. The time of this appears in later reports.
+    /// Remembers when a service that had gone back to an old secret version was updated to `version_id` again. That
+    /// time is reported to wardroom's managers.
     pub(super) fn record_move_forward(&mut self, service_name: &str, version_id: &str, now_ms: i64) {
         self.moved_forward_at_ms.insert((service_name.to_owned(), version_id.to_owned()), now_ms);
     }
@@ -368,7 +369,8 @@ fn stored_names(docker: &EngineObjects, ids: &[String]) -> Vec<String> {
     names
 }
 
-/// Converts the managers' record of where a value is into one copy for each node that the record lists.
+/// Returns a `NodeCopy` for each Swarm node that had the secret `value`, according to the `record` that wardroom's
+/// managers have stored.
 fn recorded_node_copies(value: &ValueId, record: &v1::SwarmCopy) -> Vec<NodeCopy> {
     let ready_hostnames = record.services.iter().flat_map(|service| &service.hostnames);
     let mut nodes: Vec<(&str, NodeState)> =
@@ -399,9 +401,9 @@ fn may_use(docker: &EngineObjects, service: &Service, version_id: &str) -> bool 
         && deployments::may_roll_back(docker, service)
 }
 
-/// Explains why a service still has one of the revoked versions. `tasks` are its tasks that have one in a container.
-/// Returns `None` if the service can be changed and Docker is already stopping all of those tasks. The text is empty if
-/// no reason is known.
+/// Explains why a service still has a revoked secret version. `tasks` are those of its tasks whose containers have one
+/// of `revoked_ids`. Returns an empty text if no reason is known, and `None` if Docker is stopping all these tasks and
+/// the service is not one that runs only once.
 fn why_not_removed(
     docker: &EngineObjects,
     service: &Service,

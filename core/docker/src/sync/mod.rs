@@ -101,18 +101,19 @@ pub struct SyncedFile {
     pub values: Vec<ValueId>,
 }
 
-/// The state of the sync after the latest round.
+/// How far the wardroom cluster's secrets have been synced into the Docker Swarm, as of its latest read.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct SyncStatus {
     /// The progress of each secret whose new value has not reached all of the Swarm's tasks yet, by the secret's id.
     pub syncing: BTreeMap<String, Progress>,
     /// Whether a revoked value is still in Docker's store or in a service.
     pub removes_revoked_value: bool,
-    /// Why the Swarm cannot be read or changed at the moment. The task keeps retrying.
+    /// Why the Swarm cannot be read or changed at the moment. The failed requests are retried.
     pub errors: Vec<String>,
     /// The reason for each file that the Swarm has not accepted, by the name of the file.
     pub failures: BTreeMap<String, String>,
-    /// Where each value is in the Swarm. `None` until the Swarm has been read; until then, no file counts as synced.
+    /// Which Docker secrets, services and nodes have each secret value. `None` until the Swarm has been read; until
+    /// then, no secret counts as synced.
     pub report: Option<v1::SwarmReport>,
 }
 
@@ -142,8 +143,8 @@ pub struct SwarmSync {
     copies: Copies,
     /// How far each file has been synced, by the name of the file.
     files: BTreeMap<String, FileState>,
-    /// The file contents that Docker has refused, each with Docker's error message, so that they are not sent again. A
-    /// content is identified by the secret versions that it consists of.
+    /// Docker's error message for each secret value that it has refused, so that the value is not sent again. The key
+    /// lists the versions of wardroom secrets from which the value was built.
     refusals_by_content: BTreeMap<Vec<ValueId>, String>,
     /// The timers of each unfinished rotation, by the id of the rotation.
     timers: BTreeMap<String, StallTimers>,
@@ -154,7 +155,7 @@ pub struct SwarmSync {
 
 struct RoundResult {
     status: SyncStatus,
-    /// Whether the round has changed the Swarm, which makes `status` outdated.
+    /// Whether the Swarm was changed after the read that `status` describes, which makes `status` outdated.
     has_changed: bool,
 }
 
@@ -253,7 +254,8 @@ impl SwarmSync {
         }
     }
 
-    /// Runs rounds until one of them changes nothing, but at most [`ROUNDS_MAX`]. Returns the status of the last round.
+    /// Reads the Swarm and syncs `files` into it (one round), again and again until a round changes nothing, but at
+    /// most [`ROUNDS_MAX`] times. Returns the status of the last round.
     async fn run_rounds(&mut self, files: &[SyncedFile]) -> Result<SyncStatus, SyncError> {
         for _ in 1..ROUNDS_MAX {
             let round = self.run_round(files).await?;
@@ -266,8 +268,8 @@ impl SwarmSync {
         Ok(self.run_round(files).await?.status)
     }
 
-    /// Reads the Swarm once, syncs each file as far as is possible without waiting, and cleans up the synced secrets
-    /// that have no file. The resulting status describes the Swarm as it was read, before these changes.
+    /// Reads the Swarm once, syncs each of `files` as far as is possible without waiting, and cleans up the secrets
+    /// that were synced earlier but are not in `files`. The resulting status describes the Swarm before these changes.
     async fn run_round(&mut self, files: &[SyncedFile]) -> Result<RoundResult, SyncError> {
         let snapshot = self.swarm.poller.read().await.map_err(SyncError::Read)?;
         let docker = &snapshot.docker;

@@ -1,4 +1,4 @@
-//! Chooses what a round does with one secret that is synced into a Docker Swarm.
+//! Chooses what to do with one secret that is synced into a Docker Swarm, each time the Swarm has been read.
 //!
 //! A running rotation is continued first. Without one, a new value is written if there is one. Otherwise old versions
 //! are cleaned up.
@@ -13,7 +13,7 @@ use crate::rotation::RotationError;
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::VersionedSecret;
 
-/// Why one secret has made no progress in this round.
+/// Why an attempt to sync one secret into the Docker Swarm has failed.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum SecretError {
     #[error("another client has changed it")]
@@ -26,36 +26,36 @@ pub(super) enum SecretError {
     Rotation(#[from] RotationError),
 }
 
-/// The state of one secret after a round.
+/// The result of one attempt to sync a secret into the Docker Swarm.
 pub(super) enum SecretState {
-    /// This round has changed something in the Swarm, so the Swarm has to be read again before the next step.
+    /// Something in the Swarm has changed, so the Swarm must be read again before syncing continues.
     Changed,
-    /// A rotation of the secret is waiting for a service.
+    /// A rotation of the secret cannot continue yet, for example because a service's new tasks are still starting.
     Waiting(Progress),
-    /// The Swarm does not accept the file. The text is the reason.
+    /// The secret's new value could not be stored in the Swarm, or was rolled back. The text is the reason.
     Refused(String),
-    /// There is nothing to do at the moment.
+    /// Nothing has to be written to the Swarm or cleaned up for this secret at the moment.
     InSync,
 }
 
-/// How far the current content of a file has been synced.
+/// The progress of copying the current value of one secret or config into the Docker Swarm.
 pub(super) struct FileState {
-    /// The secret versions that make up the file's content. If they change, this state is discarded.
+    /// The versions of wardroom secrets that are being copied. If they change, this `FileState` is discarded.
     pub(super) values: Vec<ValueId>,
     /// The id of the only rotation that is expected for this secret: the one that this sync task has started, or one
-    /// that was already running when the content arrived. Any other rotation was started by another client.
+    /// that was already running when the task got the new value. Any other rotation was started by another client.
     rotation_id: Option<String>,
     stage: SyncStage,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum SyncStage {
-    /// The content has not been written to the Swarm yet.
+    /// The secret's new value has not been written to the Docker Swarm yet.
     New,
-    /// The task has written the content to the Swarm, or has found that it is already there.
+    /// The secret's new value has been written to the Docker Swarm, or was already there.
     Written,
-    /// The Swarm's services have been updated to the content. From now on, the secret is no longer reported as syncing,
-    /// even if more cleanup follows.
+    /// The Swarm's services have been updated to the secret's new value. From now on, the secret is no longer reported
+    /// as syncing, even if old versions have to be cleaned up later.
     Finished,
 }
 
@@ -157,12 +157,14 @@ impl SwarmSync {
         Ok(SecretState::InSync)
     }
 
-    /// Records how far the file has been synced, and that no rotation of its secret is expected from now on.
+    /// Records `stage` as the progress of copying `file` into the Swarm. Also forgets the rotation id stored for
+    /// `file`, so that any rotation found running later is taken to be another client's.
     pub(super) fn set_sync_stage(&mut self, file: &SyncedFile, stage: SyncStage) {
         self.files.insert(file.name.clone(), FileState { values: file.values.clone(), rotation_id: None, stage });
     }
 
-    /// Records that this task has written the file by starting a rotation.
+    /// Records that `file` is stored in the Swarm as a new version, and that the rotation `rotation_id` is moving the
+    /// services to that version.
     pub(super) fn set_written_by_rotation(&mut self, file: &SyncedFile, rotation_id: String) {
         let state =
             FileState { values: file.values.clone(), rotation_id: Some(rotation_id), stage: SyncStage::Written };
@@ -192,7 +194,7 @@ impl SwarmSync {
         secret.owner().as_ref() == Some(&self.owner)
     }
 
-    /// Whether the services have been moved to the current content of the file.
+    /// Whether the Swarm's services have been updated to the secret value in `file`.
     pub(super) fn is_finished(&self, file: &SyncedFile) -> bool {
         self.files.get(&file.name).is_some_and(|state| state.stage == SyncStage::Finished)
     }

@@ -1,4 +1,5 @@
-//! Writes a file's value to the Swarm: creates the secret, or rotates it in the same way as `wardroom secret rotate`.
+//! Stores a wardroom cluster's secret value in the Swarm: creates the Docker secret, or rotates it in the same way as
+//! `wardroom secret rotate`.
 
 use serde_json::Value;
 use tonic::{Code, Status};
@@ -20,8 +21,8 @@ use crate::swarm::plan::{first_free_version, rotated_services};
 use crate::swarm::secrets::NewVersion;
 
 impl SwarmSync {
-    /// Runs one round of the secret's running rotation, or returns `None` if there is none. Revoked versions are
-    /// cleaned up first.
+    /// Advances the secret's running rotation as far as is possible without waiting, or returns `None` if there is no
+    /// such rotation. Revoked versions are cleaned up first.
     ///
     /// The rotation is cut short instead if its old version is revoked or deleted, or if its new value is no longer
     /// wanted. `wanted_file` is what the wardroom cluster wants the secret to contain now. If it is `None`, any value
@@ -71,8 +72,8 @@ impl SwarmSync {
         Ok(Some(SecretState::Waiting(progress)))
     }
 
-    /// Writes the file's value to the Swarm, unless this service may not use the name or Docker refuses the value.
-    /// Returns `InSync` if the current version already has the value.
+    /// Stores the value of `file` in the Swarm. Returns `Refused` if Docker rejects the value or the secret's name may
+    /// not be used, and `InSync` if the secret's current version already has the value.
     pub(super) async fn write_file(
         &mut self,
         docker: &EngineObjects,
@@ -152,7 +153,8 @@ impl SwarmSync {
         Ok(has_changed)
     }
 
-    /// Records in Docker that the current version contains `values`. Returns whether a label had to be changed.
+    /// Labels the secret's current version in Docker with `values`, the ids of the wardroom secret versions that it
+    /// contains. Returns whether a label had to be changed.
     async fn label_current_version(&self, secret: &VersionedSecret, values: &[ValueId]) -> Result<bool, SecretError> {
         let Some(current) = secret.current() else { return Ok(false) };
         let mut has_changed = false;
@@ -184,8 +186,8 @@ impl SwarmSync {
         OwnerLabel { owner: self.owner.clone(), values: values.to_vec() }.to_json()
     }
 
-    /// Labels a version as belonging to this service and containing `values`. Returns whether the label had to be
-    /// changed. Fails if another service has taken over the version since the Swarm was read.
+    /// Labels a Docker secret or config as synced by `self.owner` and containing `values`. Returns whether the label
+    /// had to be changed. Fails if another owner has labeled it since the Swarm was read.
     async fn set_owner_label(
         &self,
         secret: &VersionedSecret,

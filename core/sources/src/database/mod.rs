@@ -28,7 +28,8 @@ use server::Server;
 
 /// How long wardroom waits for the sessions of a disabled account to end.
 const SESSIONS_END_TIMEOUT: Duration = Duration::from_secs(4);
-/// How often the list of sessions is read while waiting. Neither server sends a notification when a session ends.
+/// How often to list the database's sessions while waiting for an account's sessions to end. Neither PostgreSQL nor
+/// MariaDB sends a notification when a session ends.
 const SESSIONS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest lifetime of a password that expires. It is limited because MariaDB 10 cannot store a time after 2038.
 const PASSWORD_LIFETIME_MAX: Duration = Duration::from_secs(5 * 365 * 24 * 3600);
@@ -55,20 +56,21 @@ impl Engine {
 enum Owner {
     NoSuchAccount,
     Wardroom,
-    /// Somebody else has created an account with the same name.
+    /// The account has a name that wardroom would use, such as `app_1`, but wardroom has not created it.
     SomebodyElse,
     /// The account is not marked as created by wardroom, but there are signs that wardroom created it and the mark was
     /// removed later.
     PossiblyWardroom,
 }
 
-/// One of a role's two accounts, as the server's catalog describes it.
+/// The state of a database account, such as `app_1` or `app_2`, between which the rotations of the role `app`
+/// alternate.
 struct Account {
     name: String,
     owner: Owner,
     /// Whether the server allows the account to log in.
     is_enabled: bool,
-    /// Whether the account is a member of the role.
+    /// Whether the account has been granted the database role that it is named after, such as `app` for `app_1`.
     is_member: bool,
 }
 
@@ -89,7 +91,7 @@ impl Account {
     }
 }
 
-/// A role together with its two accounts.
+/// A database role, such as `app`, and the accounts `app_1` and `app_2` between which its rotations alternate.
 struct RoleAccounts<'a> {
     role: &'a str,
     accounts: [Account; 2],
@@ -158,7 +160,8 @@ pub(crate) async fn check(request: &SourceRequest<'_>, path: &str) -> Result<Vec
     Ok(warnings.iter().map(|warning| replace_control_characters(warning)).collect())
 }
 
-/// Sets a new password for the account that programs do not use, and returns its credentials as the secret's new value.
+/// Sets a new password for one of the role's two database accounts, the one that the secret's current value does not
+/// name. Returns that account's credentials as the secret's new value.
 pub(crate) async fn create_credentials(
     request: &SourceRequest<'_>,
     path: &str,
@@ -310,8 +313,8 @@ pub(crate) async fn end_sessions(request: &SourceRequest<'_>, path: &str, name: 
     Ok(u32::try_from(session_count).unwrap_or(u32::MAX))
 }
 
-/// Tries to log in with the credentials in a value. Returns `false` only if the server has rejected them. Any other
-/// failure is an error.
+/// Tries to log in to the database with the account and password in the secret `value`. Returns `false` only if the
+/// server has rejected them. Any other failure is an error.
 pub(crate) async fn can_log_in(
     request: &SourceRequest<'_>,
     path: &str,
@@ -341,7 +344,8 @@ async fn look_up_accounts(request: &SourceRequest<'_>, role_path: &RolePath<'_>)
     }
 }
 
-/// Looks up one of the role's two accounts. Any other name is an error.
+/// Reads the state of the database account `name`. Fails unless that is `ROLE_1` or `ROLE_2` for the role in
+/// `role_path`.
 async fn look_up_account(
     request: &SourceRequest<'_>,
     role_path: &RolePath<'_>,

@@ -12,7 +12,7 @@ use super::grants::{ALL_DATABASES, Grants, Privilege, SourceUser, format_by_obje
 use crate::database::{Account, Owner, replace_control_characters};
 use crate::{SourceError, SourceRequest};
 
-/// The privileges that allow a program to create an object that has a definer.
+/// The privileges that allow creating routines, views, events or triggers. Each of those runs as its creator (definer).
 const DEFINING_PRIVILEGES: [&str; 4] = ["CREATE ROUTINE", "CREATE VIEW", "EVENT", "TRIGGER"];
 /// MariaDB's error codes for a column, a table and a routine that do not exist.
 ///
@@ -31,10 +31,10 @@ const OBJECTS_IN_MESSAGE_MAX: usize = 5;
 /// they fail if the definer has its privileges only through a role.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum ObjectKind {
-    /// Triggers and routines still work when the definer itself uses them, because they then get the privileges of that
-    /// session's role. They fail for other accounts.
+    /// If its creator has privileges only through a role, a trigger or routine works only in that account's own
+    /// sessions.
     TriggerOrRoutine,
-    /// Views and events fail no matter who uses them.
+    /// If its creator has privileges only through a role, a view or event fails no matter who uses it.
     ViewOrEvent,
 }
 
@@ -48,18 +48,19 @@ struct Object {
     definer: String,
 }
 
-/// A role's privileges, and the objects that its accounts have created.
+/// A MariaDB role's privileges, and the triggers, routines, views and events that the role's accounts have created.
 pub(super) struct Definers<'a> {
     role: &'a str,
     source_user: &'a SourceUser,
     role_grants: Grants,
     objects: BTreeSet<Object>,
-    /// Whether `objects` is complete. It may not be if the source's user cannot see all triggers.
+    /// Whether `objects` is complete. It may not be if wardroom's own database user cannot see all triggers.
     sees_all_objects: bool,
 }
 
 impl<'a> Definers<'a> {
-    /// Reads the role's privileges from the server, and searches for the objects that its accounts have created.
+    /// Reads the role's privileges from the server, and searches for the triggers, routines, views and events that the
+    /// role's accounts have created.
     pub(super) async fn load(
         request: &SourceRequest<'_>,
         connection: &mut Connection,
@@ -130,7 +131,8 @@ impl<'a> Definers<'a> {
         ))
     }
 
-    /// Returns warnings about objects that may fail, and about privileges in which the accounts differ from the role.
+    /// Returns warnings about triggers, routines, views and events that may fail for lack of privileges, and about
+    /// privileges that `accounts` have but their role does not.
     pub(super) async fn warnings(
         &self,
         connection: &mut Connection,
@@ -156,8 +158,9 @@ impl<'a> Definers<'a> {
         Ok(warnings)
     }
 
-    /// Warns if an account has created objects, but does not have all of the role's privileges directly. `ungrantable`
-    /// are the missing privileges that wardroom's own database user is not allowed to grant.
+    /// Warns if an account has created triggers, routines, views or events that may fail, because it has some
+    /// privileges only through its role. `ungrantable` are those that wardroom's own database user may not grant it
+    /// directly.
     fn failing_objects_warning(
         &self,
         account: &Account,

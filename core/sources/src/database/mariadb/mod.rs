@@ -124,9 +124,9 @@ async fn check_role_exists(connection: &mut Connection, role: &str) -> Result<()
 /// privileges `check_privileges` requires.
 #[derive(Clone, Copy, PartialEq)]
 enum RequiredRights {
-    /// The user only changes accounts that exist and have the role already.
+    /// wardroom's own database user only changes accounts that already exist and have been granted their role.
     ChangeAccounts,
-    /// The user also creates accounts, marks them, and grants the role to them.
+    /// wardroom's own database user also creates accounts, marks them as wardroom's, and grants them their role.
     CreateAccounts,
 }
 
@@ -174,7 +174,8 @@ async fn add_privilege_hint(connection: &mut Connection, role: &str, error: Sour
     }
 }
 
-/// Whether this account has created triggers or routines that would break if programs used the other account.
+/// Whether `account` has created triggers or routines that would break if a rotation switched programs to the role's
+/// other account, such as from `app_1` to `app_2`.
 pub(super) async fn has_dependent_triggers_or_routines(
     request: &SourceRequest<'_>,
     role: &str,

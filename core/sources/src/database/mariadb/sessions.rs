@@ -59,8 +59,8 @@ fn may_not_end_sessions_error(source_user: &SourceUser) -> SourceError {
     }
 }
 
-/// Ends the sessions of a locked account, and returns how many there were. If the account is wardroom's, its password
-/// is then removed again.
+/// Ends the sessions of a locked account, and returns how many there were. If wardroom has created the account, also
+/// removes its password, because one of those sessions may have set a new one.
 ///
 /// Without the `PROCESS` privilege, wardroom cannot see other accounts' sessions. It can then be sure that none is left
 /// only if its own connection is the server's only one, and fails otherwise.

@@ -52,8 +52,8 @@ pub(super) async fn missing_privilege_warning(
     Ok(Some(format!("{user} may not end the sessions of a disabled account; as a superuser, run: {fix}")))
 }
 
-/// Ends the sessions of a disabled account, and returns how many there were. If the account is wardroom's, its password
-/// is then removed again.
+/// Ends the sessions of a disabled account, and returns how many there were. If wardroom has created the account, also
+/// removes its password, because one of those sessions may have set a new one.
 pub(in crate::database) async fn end_sessions(
     request: &SourceRequest<'_>,
     role: &str,

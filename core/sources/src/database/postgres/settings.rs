@@ -194,7 +194,7 @@ impl<'a> SettingDifferences<'a> {
         )
     }
 
-    /// The advice on how to allow the source's user to change these settings.
+    /// Returns advice for an admin on how to allow wardroom's own database user to change these PostgreSQL settings.
     fn advice_to_allow_changing(&self, setting_names: &[&str]) -> String {
         let user = identifier(&sanitize(self.source_user));
         if !self.supports_parameter_grants {
