@@ -163,8 +163,8 @@ pub enum SourceOperation<'a> {
         /// How long the new value will be used.
         max_age_ms: u64,
     },
-    /// Performs one step in shutting out the named database account, which is one of the two accounts between which
-    /// rotations alternate.
+    /// Disables the named database account or ends its sessions. It is one of the two accounts between which rotations
+    /// alternate.
     Withdraw(AccountStep, &'a str),
     /// Finds out whether the database accepts these credentials.
     TestLogin(SecretBytes),

@@ -16,8 +16,8 @@ use wardroom_state::model::task::Task;
 use crate::replica::Changes;
 use crate::wire::networks_created_by_workers;
 
-/// Counts the resources that unfinished tasks use on the nodes. It is updated with each change of the state, so that a
-/// new task can be placed without scanning all other tasks.
+/// Counts the tasks that have not ended on each node, port and network. It is updated with each change of the state, so
+/// that a new task can be placed without scanning all other tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     by_task: BTreeMap<TaskId, Vec<Resource>>,
@@ -159,7 +159,7 @@ fn engine_id<'a>(state: &'a State, node: &'a NodeId) -> &'a str {
 /// How many details, such as hostnames, are listed for each reason why no node accepts a task. The status message of a
 /// task has to be short.
 const DETAILS_MAX: usize = 3;
-/// How long a client is assumed to need for creating all services of a stack, counted from the creation of one of them.
+/// Clients create the services of a stack one by one. After one is created, the others are expected within this time.
 pub(crate) const STACK_DEPLOY_MS: i64 = 5_000;
 
 fn accepts_new_tasks(node: &Node) -> bool {
@@ -254,7 +254,7 @@ pub(crate) fn awaits_stack_until_ms(state: &State, service: &Service, now_ms: i6
     if could_spread { Some(until_ms) } else { None }
 }
 
-/// Returns whether a service may be holding back replicas until the rest of its stack has been created.
+/// Returns whether a service may be delaying all replicas but its first until the other services of its stack exist.
 ///
 /// That is possible if the service is new, and some replica other than the first has no task. Such a service has to be
 /// checked again whenever another service or a node changes.
@@ -316,11 +316,11 @@ struct NodeRank<'a> {
     /// Only for a service that syncs a Docker Swarm: when it last had a task on this node. `None` sorts first, so
     /// untried nodes are preferred, and then the node that was tried longest ago.
     last_swarm_attempt_ms: Option<i64>,
-    /// Whether no other service uses this service's shared networks on the node. Networks do not span machines, so a
-    /// node where the services can reach each other is preferred.
+    /// Whether the node has no task of another service on the networks that this service shares with others. Networks
+    /// do not span machines, so a node where the services can reach each other is preferred.
     lacks_other_services_on_network: bool,
-    /// Whether no task at all uses this service's shared networks on the node. A node where at least the service itself
-    /// uses them is preferred.
+    /// Whether the node has no task at all on the networks that this service shares with others. A node where at least
+    /// the service's own tasks use them is preferred.
     lacks_tasks_on_network: bool,
     tasks_of_service: usize,
     all_tasks: usize,

@@ -25,15 +25,16 @@ use crate::net::channel_pool::Lane;
 use crate::propose::forwarding::Proposer;
 use crate::raft::ProposeError;
 
-/// The minimum time between two records of the same kind of denied call.
+/// The minimum time between two audit records for denied calls with the same caller, method and reason.
 const RECORD_INTERVAL: Duration = Duration::from_secs(5);
 /// The maximum number of kinds of denied call that are counted separately. Two calls are of the same kind if they have
 /// the same caller, method and reason.
 const KINDS_MAX: usize = 128;
-/// The maximum number of counters for all anonymous callers together. Without it, one anonymous caller could use up all
-/// counters by calling from many addresses.
+/// Denied calls are counted for each combination of caller, method and reason. All anonymous callers together get at
+/// most this many counters, so that one of them cannot use up the rest by calling from many addresses.
 const ANONYMOUS_KINDS_MAX: usize = 16;
-/// The maximum number of counters for one caller, so that one caller cannot crowd out the denied calls of others.
+/// The maximum number of counters of denied calls for one caller, which needs one for each method and reason. The limit
+/// keeps one caller from crowding the others out of the audit log.
 const KINDS_PER_CALLER_MAX: usize = 32;
 const KINDS_PER_ANONYMOUS_CALLER_MAX: usize = 8;
 /// The method name in the audit record that lumps together the denied calls for which no counter was left. It must be a
@@ -69,7 +70,7 @@ fn is_anonymous(caller: &Caller) -> bool {
     matches!(caller.identity, Identity::Nobody | Identity::Unlisted(_))
 }
 
-/// Counts the denied calls of one kind.
+/// Counts the denied calls with one caller, method and reason, so that they can share an audit record.
 #[derive(Clone)]
 struct Counter {
     caller: Caller,
@@ -77,7 +78,7 @@ struct Counter {
     reason: String,
     /// The number of denied calls that no audit record includes yet.
     count: u32,
-    /// The earliest time at which the next record may be written.
+    /// The earliest time at which the next audit record for these denied calls may be written.
     due_at: Instant,
 }
 
@@ -109,14 +110,15 @@ impl Counter {
     }
 }
 
-/// Returns whether the caller already has as many counters as one caller may have.
+/// Returns whether this caller has used up its share of `counters`, which count denied calls for the audit log.
 fn is_caller_limit_reached(caller: &Caller, counters: &BTreeMap<DeniedCallKind, Counter>) -> bool {
     let limit = if is_anonymous(caller) { KINDS_PER_ANONYMOUS_CALLER_MAX } else { KINDS_PER_CALLER_MAX };
     let key = caller_key(caller);
     counters.keys().filter(|kind| kind.caller == key).count() >= limit
 }
 
-/// Returns whether all counters are taken or, for an anonymous caller, all those that anonymous callers may use.
+/// Returns whether `counters`, which count denied calls for the audit log, has no room for another entry for this
+/// caller. Anonymous callers also share a lower limit.
 fn is_total_limit_reached(caller: &Caller, counters: &BTreeMap<DeniedCallKind, Counter>) -> bool {
     if counters.len() >= KINDS_MAX {
         return true;
@@ -140,8 +142,8 @@ impl DeniedCalls {
         self.0.added.notify_one();
     }
 
-    /// Returns copies of the counters that are due for a record, and resets the originals. Removes the counters that
-    /// have had no new calls for a whole interval.
+    /// Returns copies of the counters of denied calls that are due to be written to the audit log, and resets the
+    /// originals. Removes the counters that have had no new calls for `RECORD_INTERVAL`.
     fn take_due(&self, now: Instant) -> Vec<Counter> {
         let mut counters = self.0.counters.lock();
         counters.retain(|_, counter| counter.count > 0 || counter.due_at > now);

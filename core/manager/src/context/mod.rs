@@ -38,7 +38,7 @@ pub(crate) struct Context {
     pub(crate) config: Arc<ManagerConfig>,
     /// Encrypts values that enter the state, and decrypts them for workers.
     pub(crate) keyring: Arc<SharedKeyring>,
-    /// This manager's certificate, the trusted roots and the refused subjects.
+    /// This manager's certificate, the trusted root CAs, and the ids of removed nodes and operators, which are refused.
     pub(crate) tls: NodeTls,
     /// This machine's clock, for certificates and for dates that people set. Use `time` for anything that waits or
     /// expires.

@@ -58,7 +58,7 @@ struct Table {
     term: Option<Term>,
     /// When each node has recently opened a session, for rate limiting. These times survive a change of leader.
     registrations: BTreeMap<NodeId, VecDeque<Instant>>,
-    /// When the nodes without a recent registration were last removed from `registrations`.
+    /// When `registrations` was last cleared of the nodes that have not opened a session recently.
     last_cleanup: Option<Instant>,
 }
 

@@ -10,8 +10,8 @@ use wardroom_api::v1::{SourceCheck, SourceStatus};
 
 /// How many checks are remembered for each source. That covers four hours at the default interval.
 const CHECKS_KEPT: usize = 48;
-/// Checks with the same result within this time count as one. Otherwise, a source with many secrets would make the
-/// manager publish a new status for each of them.
+/// Requests to a source (an external secret store or database) with the same result within this time are recorded as
+/// one. Otherwise a source with many secrets would make the manager publish a new status for each secret.
 const SAME_CHECK_MS: i64 = 60_000;
 /// The placeholder that replaces the error message of older failed checks.
 const FAILED: &str = "failed";

@@ -15,7 +15,8 @@ pub(crate) struct Wakeups {
     pub(crate) instructions: Streams,
 }
 
-/// The open streams of one kind, by node. Each stream is woken through a channel.
+/// For each worker, the channel that wakes its open gRPC streams when the cluster state changes. Streams of task
+/// assignments and streams of node settings each have their own table.
 #[derive(Clone, Default)]
 pub(crate) struct Streams(Arc<Mutex<BTreeMap<NodeId, broadcast::Sender<ChangedTasks>>>>);
 

@@ -1,5 +1,5 @@
-//! Stops other operators from removing settings that only an admin can create, such as a secret's hooks. They would not
-//! be able to undo such a removal.
+//! Stops non-admins from removing settings that only an admin can create, such as a secret's hook programs, because
+//! they could not undo the removal.
 
 use wardroom_api::v1;
 use wardroom_state::State;

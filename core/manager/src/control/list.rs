@@ -22,8 +22,8 @@ use crate::wire::error::Failure;
 /// An `after_sequence` that omits no audit record. Other kinds of object ignore it.
 const ALL_AUDIT_RECORDS: u64 = 0;
 
-/// Answers a `List` request from the state. A team `member` sees only part of other teams' objects. `now_ms` is the
-/// cluster time.
+/// Answers a `List` request from the state. If the caller is a team `member`, the details of other teams' services and
+/// tasks are hidden. `now_ms` is the cluster time.
 pub(crate) fn list(
     state: &State,
     member: Option<Member<'_>>,
@@ -163,7 +163,7 @@ fn objects_after<'a>(
 /// A request's conditions on the names of objects, in lower case.
 struct NameFilter {
     prefix: String,
-    /// A name must contain at least one of these texts, unless there are none.
+    /// An object is listed only if its name contains one of these texts. An empty list matches every name.
     parts: Vec<String>,
 }
 

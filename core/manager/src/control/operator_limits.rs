@@ -59,8 +59,9 @@ pub(super) fn check_config(call: &Call, secret: &SecretId) -> Result<(), Failure
     result.map_err(|reason| call.deny(reason))
 }
 
-/// A config can be a script, so changing it is denied if that would run the caller's code outside the caller's team, or
-/// on a manager that the caller must not take over. Passes if `secret` is not a config.
+/// Refuses to let the caller change a config that is used outside the caller's team, or by a service that could take
+/// over a manager although the caller is limited to workers. A config can be a script, so changing it runs code there.
+/// Passes if `secret` is not a config.
 fn check_config_change(state: &State, caller: &Caller, secret: &SecretId) -> Result<(), Denial> {
     if let Some(member) = Member::for_caller(state, caller) {
         service_limits::check_config(member, secret)?;
@@ -141,8 +142,8 @@ fn is_for_workers_only(spec: &ServiceSpec) -> bool {
     spec.constraints.iter().any(Constraint::is_for_workers)
 }
 
-/// Whether an update keeps the same program and configs in a service that was already allowed on managers. An admin or
-/// an earlier release must have allowed that, so the update need not be restricted to workers.
+/// Whether the service was already allowed to run on managers, and the update changes neither its program nor its
+/// configs. An admin or an earlier release allowed that, so the updated service need not be restricted to workers.
 fn was_allowed_on_managers(state: &State, before: &ServiceSpec, after: &ServiceSpec) -> bool {
     service_limits::is_same_apart_from_forced_restart(&before.run, &after.run)
         && config_grants(state, before).eq(config_grants(state, after))

@@ -23,11 +23,11 @@ use crate::wire;
 
 /// Number of audit records in a snapshot. Clients read older ones with `List`.
 const AUDIT_IN_SNAPSHOT: u64 = 1_000;
-/// The number of secrets from which we treat a snapshot as large. A client can then get a short summary first, and the
-/// full snapshot is built on a blocking thread.
+/// With at least this many secrets, a watching client can get those that need attention first, and the message with the
+/// full state is built on a blocking thread.
 const MANY_SECRETS: usize = if cfg!(test) { 50 } else { 5_000 };
-/// The delay between the summary and the full snapshot. It gives a client that needs only the summary time to
-/// disconnect.
+/// How long after sending a watching client the short summary of the secrets we wait before sending the full state. A
+/// client that needs only the summary can disconnect meanwhile.
 const SNAPSHOT_DELAY: Duration = Duration::from_millis(300);
 
 /// Produces the messages of one client's `Watch` stream.
@@ -42,7 +42,7 @@ pub(crate) struct Watcher {
     /// Set if the client has asked for a summary of the secrets and has not received it yet. Building the summary needs
     /// this clock.
     clock_for_pending_summary: Option<ClusterTime>,
-    /// Whether the client has received the summary, but not yet the full snapshot.
+    /// Whether the client has received the short summary of the secrets, but not yet the full state.
     has_only_summary: bool,
     managers: Option<watch::Receiver<StatusTable>>,
     /// The last revision of the managers' status table that the client has received.
@@ -102,8 +102,8 @@ impl Watcher {
         }
     }
 
-    /// Queues what the client needs next: a summary, a snapshot, or the changes after its cursor. All objects in one
-    /// message are from the same index.
+    /// Queues what the watching client needs next: a short summary of the secrets, the full state, or the changes that
+    /// it has not received yet. All objects in one message are from the same Raft index.
     async fn queue_changes(&mut self) {
         if let Some(summary) = self.take_summary() {
             // The cursor stays unset, so that the full snapshot comes next.
@@ -136,8 +136,8 @@ impl Watcher {
         }
     }
 
-    /// Builds the summary message if the client has asked for one and there are enough secrets to make it worthwhile.
-    /// Only the first call can return a message.
+    /// Builds the message that lists only the secrets which may need attention, if the client has asked for one and the
+    /// cluster has many secrets. Only the first call can return a message.
     fn take_summary(&mut self) -> Option<v1::WatchMessage> {
         let clock = self.clock_for_pending_summary.take()?;
         self.replica.read(|state| {

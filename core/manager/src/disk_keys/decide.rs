@@ -17,7 +17,7 @@ pub(crate) struct KeyProgress {
     pub(crate) step: &'static str,
     /// Why the last attempt to change this manager's keys failed. Empty if there is no such problem.
     pub(crate) error: String,
-    /// Number of steps finished since the start. Each increase makes the status reporter read the keys again.
+    /// How many steps of key changes have succeeded since startup. Each increase refreshes the keys in the status.
     pub(crate) finished_steps: u64,
 }
 

@@ -36,9 +36,10 @@ use crate::status_table::StatusTable;
 
 pub(crate) use decide::{KeyProgress, dek_rotation_due_ms};
 
-/// Pause after a failed step, for example because the disk is full.
+/// Pause after a failed attempt to change this manager's disk keys, for example because the disk is full.
 const PAUSE: Duration = Duration::from_secs(5);
-/// Timers stop while the machine is suspended, so the clock is checked at least this often.
+/// The longest sleep while waiting for the disk key's next rotation. Timers stop while the machine is suspended, so the
+/// clock has to be checked regularly.
 const LONGEST_WAIT: Duration = Duration::from_secs(3600);
 
 /// Changes this manager's keys as the state requires, and reports the progress to `progress`. Never returns.
@@ -53,7 +54,8 @@ struct KeyUpdater {
 }
 
 impl KeyUpdater {
-    /// Performs one step after the other, and waits while there is nothing to do. A failed step is tried again.
+    /// Changes this manager's unlock key and disk key whenever the cluster state or the disk key's age or use requires
+    /// it. A failed change is tried again.
     async fn run(mut self) {
         // The node's TLS key has to be saved again after each change of the keyring. A crash or an error may have come
         // between those two writes, so save the node key once after startup, and again after every error.

@@ -34,8 +34,8 @@ pub(crate) struct AssignmentStream {
     /// applied.
     has_reported_its_files: watch::Receiver<bool>,
     changes: broadcast::Receiver<ChangedTasks>,
-    /// Whether the last call of `record_erasures` failed. If so, the stream examines all tasks at the next change,
-    /// which retries the call.
+    /// Whether the leader has failed to record as erased some secret files that it withdrew before sending them. If so,
+    /// the stream examines all tasks at the next change, which tries again.
     must_retry_erasures: bool,
     sent: SentAssignments,
     transit: TransitEncryptor,

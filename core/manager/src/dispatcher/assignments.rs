@@ -24,7 +24,7 @@ pub(crate) type UnsentVersion = (v1::SecretAssignment, EncryptedValue);
 pub(crate) struct SentAssignments {
     /// Every task of the worker that the state lists. This includes ended tasks, because the worker keeps their logs.
     tasks: BTreeMap<TaskId, SentTask>,
-    /// The versions that the worker has.
+    /// The secret versions that the worker has been sent and still needs.
     versions: BTreeMap<VersionId, SentVersion>,
     /// The number of messages sent so far, which is also the sequence number (`results_in`) of the last message.
     sequence: u64,
@@ -90,7 +90,7 @@ pub(crate) struct AssignmentUpdate {
     pub(crate) versions_removed: Vec<VersionId>,
     /// The tasks that the state no longer lists, so that the worker can delete their logs.
     pub(crate) tasks_forgotten: Vec<TaskId>,
-    /// The tasks that the worker has reported as started. Only a complete message has them.
+    /// The tasks that the worker has reported as started. This is set only in a message that lists all assignments.
     pub(crate) started: BTreeSet<TaskId>,
 }
 
@@ -342,7 +342,7 @@ impl SentAssignments {
     }
 }
 
-/// The version of each of the task's files. A task that is being stopped needs no versions.
+/// The ids of the secret versions in the task's files. The result is empty for a task that is being stopped.
 fn needed_versions(task: &v1::TaskAssignment) -> impl Iterator<Item = VersionId> {
     let files = if task.desired() <= v1::TaskState::Running { task.files.as_slice() } else { &[] };
     files.iter().map(|file| VersionId::new(file.version_id.as_str()))

@@ -30,8 +30,9 @@ pub(super) fn remove_from_inventory(state: &State, node: &NodeId, inventory: &mu
     });
 }
 
-/// Whether the receipt is for a version that was lost in a restore. That is so if it reports a file that this cluster
-/// has not delivered yet, and whose value differs from this cluster's version with the same number.
+/// Whether `receipt`, a worker's report about one file, is for a secret version that was lost when the cluster was
+/// restored from a backup. That is so if this cluster has not delivered the file yet, and has another value under that
+/// version number.
 fn is_for_lost_version(state: &State, node: &NodeId, receipt: &Receipt) -> bool {
     let version = state.version(&receipt.secret, receipt.version);
     let has_other_value = version.is_some_and(|version| receipt.digest != Some(version.receipt_digest));

@@ -81,10 +81,10 @@ impl ClusterSettingsVersion {
 pub(super) struct AffectedNodes {
     /// For each node, the tasks whose assignments may have changed.
     pub(super) assignments: BTreeMap<NodeId, BTreeSet<TaskId>>,
-    /// The nodes whose instructions may have changed.
+    /// The nodes that may have to be told of a change to their role, certificate or other settings.
     instructions: BTreeSet<NodeId>,
     removed: BTreeSet<NodeId>,
-    /// Whether the instructions of every node may have changed.
+    /// Whether something that every node is told, such as the managers' addresses, may have changed.
     all_instructions: bool,
 }
 

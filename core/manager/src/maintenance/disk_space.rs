@@ -8,7 +8,7 @@ use tokio::time::{sleep, timeout};
 use crate::context::Context;
 use crate::status_table::StatusTable;
 
-/// How long the snapshot and the removal of the entries may take.
+/// How long it may take to write a snapshot and remove the Raft log entries that it covers.
 const COMPACTION_TIMEOUT: Duration = Duration::from_secs(60);
 /// Shortest pause between two snapshots.
 const PAUSE: Duration = Duration::from_secs(5);

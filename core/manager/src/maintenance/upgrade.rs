@@ -13,7 +13,7 @@ use crate::context::Context;
 use crate::raft::ProposeError;
 use crate::status_table::StatusTable;
 
-/// How long to wait before proposing the new format again after a failed attempt.
+/// How long to wait after a failed attempt to upgrade the format of the cluster state.
 const PAUSE: Duration = Duration::from_secs(1);
 
 /// Runs on the leader. Waits until the cluster has been created and every manager supports the newest format of its
@@ -48,7 +48,8 @@ fn can_raise_format(state: &State, table: &StatusTable) -> bool {
     state.cluster().is_some() && managers.all(|node| supports_newest_format(table, node.id.as_str()))
 }
 
-/// Whether a manager's status shows that it supports the newest format. A manager without a status may run any version.
+/// Whether a manager's status shows that it supports this release's format of the cluster state. Without a status the
+/// answer is `false`, because that manager may run any release.
 fn supports_newest_format(table: &StatusTable, manager_id: &str) -> bool {
     table.statuses().any(|(node_id, status)| node_id == manager_id && status.format >= u32::from(FORMAT))
 }

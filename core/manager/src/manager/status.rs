@@ -443,7 +443,8 @@ impl Elections {
         self.current_leader = new_leader;
     }
 
-    /// Returns how long the cluster has been without a leader. `last_heard` is as for [`Self::observe`].
+    /// Returns how long the cluster has been without a leader. `last_heard`, if known, is the previous leader's term
+    /// and the time since this manager last heard from that leader.
     fn leaderless_ms(&self, now_ms: i64, last_heard: Option<(u64, Duration)>) -> u64 {
         let since_noticed_ms = match self.leaderless_since_ms {
             Some(since_ms) => u64::try_from(now_ms.saturating_sub(since_ms)).unwrap_or(0),

@@ -337,9 +337,9 @@ fn to_peer(node: &Node) -> Peer {
 /// Reports that too few voters would be reachable after the removal of a manager.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct QuorumRisk {
-    /// The number of remaining voters that are reachable.
+    /// How many of the voters that would remain after the removal of a manager are reachable.
     pub(crate) reachable: usize,
-    /// The number of remaining voters.
+    /// How many voters would remain after the removal of a manager.
     pub(crate) total: usize,
 }
 

@@ -334,7 +334,7 @@ impl Retries {
         self.0.values().map(|retry| retry.not_before).filter(|not_before| *not_before > now).min()
     }
 
-    /// Delays the next attempt for `subject`, for longer with each failure in a row.
+    /// Delays the next attempt of the membership change with the key `subject`, for longer with each failure in a row.
     pub(crate) fn note_failure(&mut self, subject: String, now: Instant) {
         let retry = self.0.entry(subject).or_insert(Retry { backoff: BACKOFF, not_before: now });
         retry.not_before = now + retry.backoff.record_failure();

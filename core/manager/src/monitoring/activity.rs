@@ -1,5 +1,5 @@
-//! Searches the newest audit records for repeated refusals, for people who act at unexpected times or from unexpected
-//! networks, and for records that were not forwarded. This file does no I/O.
+//! Searches the newest audit records for repeatedly denied calls, for people who act at unexpected times or from
+//! unexpected networks, and for records that are overdue to be copied to an external system. This file does no I/O.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;

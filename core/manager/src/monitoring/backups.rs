@@ -25,7 +25,7 @@ use crate::wire;
 
 /// The longest wait before a failed backup is tried again.
 const RETRY_MS: u64 = 300_000;
-/// The loop wakes at least this often, so that it notices a corrected clock or a deleted backup.
+/// The loop that writes scheduled backups wakes at least this often, to notice a corrected clock or a deleted backup.
 const SLEEP_MAX: Duration = Duration::from_secs(60);
 /// The size of the file with which a new backup directory is tested.
 const TEST_BYTES: usize = 64 * 1024;

@@ -9,7 +9,7 @@ const MINUTE_MS: i64 = 60_000;
 /// Alertmanager resolves the alert for a finding if it is not repeated within this time. The time is long, so that an
 /// alert survives a short outage of the cluster.
 const FINDING_LIFETIME_MS: i64 = 60 * MINUTE_MS;
-/// Alertmanager resolves the alert for an event after this time.
+/// How long an alert about a one-time event, as opposed to a lasting problem, keeps firing in Alertmanager.
 const EVENT_LIFETIME_MS: i64 = 10 * MINUTE_MS;
 /// Alertmanager resolves the heartbeat alert after this many heartbeat intervals without a new one.
 const HEARTBEAT_LIFETIME_INTERVALS: i64 = 3;

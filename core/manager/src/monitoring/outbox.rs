@@ -14,7 +14,8 @@ pub(super) struct Outbox {
     /// The messages that the receiver has already accepted or permanently refused, and that therefore must not be sent
     /// again.
     sent: Vec<(Message, Outcome)>,
-    /// Whether the receiver has accepted a heartbeat, although the state lists it as failing.
+    /// Whether the alert receiver has accepted a heartbeat while the cluster state still lists that receiver as
+    /// failing.
     has_recovered: bool,
     /// The alerts that were resolved recently. In each, `at_ms` is the time at which the receiver accepted the
     /// resolution.
@@ -103,8 +104,8 @@ impl Outbox {
         self.sent.push((message.clone(), Outcome::Refused { error }));
     }
 
-    /// Returns the alerts that were resolved so recently that heartbeats still have to repeat it. Older ones are
-    /// forgotten.
+    /// Returns the recently resolved alerts, which each heartbeat repeats in case Alertmanager has missed their
+    /// resolution. Older ones are forgotten.
     pub(super) fn recently_resolved(&mut self, now_ms: i64) -> &[Message] {
         self.forget_old_resolutions(now_ms);
         &self.resolved

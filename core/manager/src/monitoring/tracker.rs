@@ -11,10 +11,10 @@ use wardroom_state::command::FindingChanges;
 use wardroom_state::model::monitoring::{Finding, MessageKind, Severity};
 use wardroom_view::attention::Check;
 
-/// Up to this many findings are recorded without further limits. If there are more, the most severe ones come first.
+/// Up to this many findings (problems in the cluster) are recorded without further limits, the most severe first.
 const RECORDED_MAX: usize = 200;
-/// Once there are [`RECORDED_MAX`] findings, a check can still add findings until it has this many of a severity. Its
-/// remaining findings are summed up in one extra finding, such as "12 more of this kind".
+/// Once [`RECORDED_MAX`] findings are recorded, each kind of problem is limited to this many findings per severity. The
+/// rest of that kind are summed up in one extra finding, such as "12 more of this kind".
 const PER_CHECK_AND_SEVERITY_MAX: usize = 10;
 /// The maximum number of findings that change in one round, so that the change fits into one log entry.
 const CHANGES_MAX: usize = 200;
@@ -184,7 +184,7 @@ fn alert_if_new_or_worse(round: &Round<'_>, finding: &mut Finding, changes: &mut
     changes.messages.push(finding.message(kind, round.now_ms));
 }
 
-/// The findings of one check that are not recorded individually, because there are too many.
+/// The findings (problems) of one kind that are too many to record individually: the most severe one, and their number.
 struct Overflow {
     worst: Finding,
     count: usize,

@@ -19,7 +19,8 @@ pub(super) struct UnrecordedFindings {
 }
 
 impl UnrecordedFindings {
-    /// Returns the `recorded` findings as they will be once these changes are recorded too.
+    /// Returns the findings in the cluster state (`recorded`), updated with the changes that `self` holds only in
+    /// memory.
     pub(super) fn applied_to(&self, recorded: &BTreeMap<String, Finding>) -> BTreeMap<String, Finding> {
         let mut findings = recorded.clone();
         findings.retain(|name, _| !self.changes.ended.contains(name));
@@ -27,8 +28,8 @@ impl UnrecordedFindings {
         findings
     }
 
-    /// Combines these changes with `later` ones. If both change the same finding, the later change wins. The oldest
-    /// messages are dropped if there would be more than [`MESSAGES_MAX`].
+    /// Combines the changes to findings that are not in the cluster state yet with `later` ones. If both change the
+    /// same finding, the later change wins. Earlier alert messages are dropped to stay within [`MESSAGES_MAX`].
     pub(super) fn merged_with(&self, later: FindingChanges) -> FindingChanges {
         let mut merged = self.changes.clone();
         merged.open.retain(|finding| !changes_finding(&later, &finding.name));

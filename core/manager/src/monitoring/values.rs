@@ -32,7 +32,7 @@ use crate::context::Context;
 use crate::replica::{discard_queued, next_change};
 use crate::{secret_values, wire};
 
-/// The checks whose findings come from this file.
+/// The kinds of problem that are found by examining the secrets' values.
 pub(super) const CHECKS: [Check; 3] = [Check::ExposedValue, Check::SameValue, Check::FormerOperator];
 /// How long to pause after a search, for each secret and each KiB of configs that it covered. This is several hundred
 /// times as long as searching them takes, so that the search uses little of the leader's CPU time.
@@ -44,7 +44,7 @@ const BYTES_PER_TURN: usize = 8 * 1024;
 /// The maximum number of secrets that a finding lists. It also limits how many secrets can match at one position of a
 /// searched text.
 const SECRETS_MAX: usize = 20;
-/// The length of the short hashes by which values are searched for.
+/// The length, in bits, of the hashes with which configs and environment variables are searched for secret values.
 const MARK_BITS: u32 = u32::BITS;
 
 /// Searches for exposed secret values, and publishes the result to `findings`. The search is repeated whenever secrets,
@@ -134,7 +134,8 @@ impl SearchInput {
         self.secrets.len() + config_versions.map(|version| version.size as usize / 1024).sum::<usize>()
     }
 
-    /// Runs all [`CHECKS`].
+    /// Finds the secret values that appear in a config or an environment variable, that are the same in several
+    /// environments, or that a removed operator could read.
     async fn findings(&self, context: &Context) -> Vec<Finding> {
         let value_index = self.index_values(context).await;
         let mut findings = self.find_exposed_values(context, &value_index).await;

@@ -25,7 +25,7 @@ use crate::wire::error::{Failure, LEADER};
 const FETCH_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long each manager may take to answer.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause before asking all managers again.
+/// How long a new manager waits before it asks all managers for the cluster's keys again.
 const PAUSE: Duration = Duration::from_millis(250);
 
 /// The gRPC method that requests the keys. Denied requests appear under this name in the audit log.

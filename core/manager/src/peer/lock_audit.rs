@@ -15,9 +15,9 @@ use crate::context::Context;
 use crate::net::channel_pool::Lane;
 use crate::wire::error::Failure;
 
-/// How long the leader may take to answer.
+/// How long the leader may take to answer a request to record that a manager was locked or unlocked.
 const CALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause before the event is sent again.
+/// Pause before the leader is asked again to record that a manager was locked or unlocked.
 const PAUSE: Duration = Duration::from_secs(5);
 /// The only audit actions that a manager may ask the leader to record through `record_on_leader`.
 const ACTIONS: [&str; 2] = [LockEvent::UNLOCKED, LockEvent::LOCKED];

@@ -118,7 +118,7 @@ impl Queue {
     }
 }
 
-/// Splits the result of a call into one result for each of its proposals.
+/// Splits the result of a gRPC call that carried several proposals to the leader into one result for each proposal.
 fn split_result(batch_result: ProposeResult, proposal_count: usize) -> Vec<ProposeResult> {
     let mut first_response = match batch_result {
         Ok(response) => response,

@@ -34,8 +34,8 @@ use crate::wire::error::Failure;
 
 /// How long to wait before retrying a proposal or a forwarded call that the leader did not accept.
 pub(crate) const RETRY_PAUSE: Duration = Duration::from_millis(50);
-/// Before it proposes a change, a follower normally catches up with the leader's log. Some proposals may skip that if
-/// the last catch-up is at most this old.
+/// Before it proposes a change, a follower normally catches up with the leader's log. It may skip that when creating a
+/// secret, if the last catch-up is at most this old.
 const CATCH_UP_LIFETIME: Duration = Duration::from_secs(1);
 
 /// Proposes changes to the cluster state, either directly on the leader or by forwarding them to it. Cheap to clone.
@@ -66,7 +66,7 @@ struct CatchUp {
 enum Route {
     /// Only to this manager's own log, which requires that this manager leads.
     Local,
-    /// To the leader, and again to its successor if they are lost.
+    /// Changes go to the current leader, and again to the next one if the first is replaced without committing them.
     AnyLeader,
     /// Only to the leader of `term`, from a manager that has not caught up with that leader's log.
     ///
@@ -459,8 +459,9 @@ impl Proposer {
         Ok(v1::ProposeResponse { more: responses, ..first_response })
     }
 
-    /// On the leader: writes one forwarded proposal, and returns the response for its sender. A sender that has not
-    /// caught up with the log sets `unchecked_caller`, and its proposal is not accepted if it turns out to be outdated.
+    /// On the leader: writes a proposal that another manager has forwarded, and returns the response. If that manager
+    /// has not caught up with the log, it sets `unchecked_caller`. The proposal is then rejected if that API caller has
+    /// been removed, or if its timestamp is too old.
     async fn write_forwarded(&self, proposal: Proposal, request: v1::ProposeRequest) -> v1::ProposeResponse {
         if let Some(caller_id) = &request.unchecked_caller
             && self.is_based_on_outdated_state(&proposal, caller_id)

@@ -293,9 +293,8 @@ impl LocalProposer {
     /// Whether a proposal of `bytes` bytes still fits on enough voters, at a time when a quorum cannot be formed
     /// without managers whose disks are nearly full.
     ///
-    /// A small proposal only has to fit on a quorum. For a large one, the voters without room for it must also not
-    /// outnumber those that are already stuck, that is, have stopped replicating. A voter that cannot write it would
-    /// get no later entry either, not even a removal that would free space.
+    /// A small proposal only has to fit on a quorum. A large one must fit on as many voters as are still replicating,
+    /// because a voter that cannot write it would get no later entry either, not even a removal that would free space.
     fn fits_on_enough_voters(
         &self,
         members: &Members,
@@ -409,7 +408,7 @@ pub(crate) fn system_actor() -> Actor {
 pub(crate) enum LeaderReply {
     /// Nothing was written, and the proposal may be sent again.
     NotAccepted,
-    /// Nothing was written. `manager` lists all managers with a full disk.
+    /// The proposal was not written for lack of disk space. `manager` names all managers with a full disk.
     DiskFull { manager: String },
     /// Nothing was written, because the proposal's time is too far ahead of the leader's.
     TooFarAhead { leader_time_ms: i64 },

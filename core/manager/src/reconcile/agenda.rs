@@ -1,5 +1,5 @@
-//! Tracks which objects the next round has to examine: those that a change concerns, and those whose wait has ended.
-//! The cost of a round therefore depends on the size of the change, not on the size of the cluster.
+//! Tracks which services and secrets the next run of the reconcile loops has to examine: those that a change affects,
+//! and those whose timer is due. A run's cost thus depends on the size of the change, not of the cluster.
 
 use wardroom_state::State;
 use wardroom_state::command::Command;
@@ -42,16 +42,17 @@ impl Agenda {
         self.scope.services.extend(self.wakeups.due(now_ms).cloned());
     }
 
-    /// Estimates how many objects the next round examines. Every round examines all running rotations.
+    /// Estimates how many services, tasks, secrets and rotations the next run of the reconcile loops examines. Every
+    /// run examines all running rotations.
     pub(crate) fn count_objects(&self, state: &State) -> usize {
         let rotations = state.running_rotations().map(|rotation| 1 + state.tasks_with(&rotation.secret).count());
         self.scope.count_objects(state) + rotations.sum::<usize>()
     }
 
-    /// Runs the reconcile loops once over the scheduled objects.
+    /// Runs the reconcile loops once over the services and secrets that are queued for examination.
     ///
-    /// If the loops return commands, the objects stay scheduled, so that the next round can continue with them.
-    /// Otherwise the objects are done, and the result says when the next round is due.
+    /// If the loops return commands, the queue is kept, so that the next run can continue with it. Otherwise the queue
+    /// is cleared, and the result says when the next run is due.
     pub(crate) fn run_round(&mut self, state: &State, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Decision {
         let mut decision = run_loops(state, &self.scope, &self.usage, now_ms, new_id);
         if !decision.commands.is_empty() {
@@ -78,7 +79,7 @@ impl Agenda {
     }
 }
 
-/// Runs the loops once for all objects in the state.
+/// Runs the reconcile loops once over the whole cluster state, and not only over what has changed.
 pub(crate) fn decide_all(state: &State, now_ms: i64, new_id: &mut dyn FnMut() -> TaskId) -> Decision {
     run_loops(state, &Scope::everything(state), &Usage::from_state(state), now_ms, new_id)
 }

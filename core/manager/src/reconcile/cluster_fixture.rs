@@ -26,14 +26,14 @@ use crate::worklist::{Scope, time_until};
 /// How the tasks' programs read their files, and whether their workers see the reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Programs {
-    /// The workers cannot see reads.
+    /// The workers cannot detect whether a program reads its secret files.
     Unseen,
     ReadAtStart,
     ReadAgain,
     NeverRead,
 }
 
-/// A secret with this name is a template. It inserts the file [`INPUT`].
+/// In tests, a secret with this name is a template that includes the value of the secret file [`INPUT`].
 pub(crate) const TEMPLATE: &str = "url";
 pub(crate) const INPUT: &str = "db";
 
@@ -47,7 +47,7 @@ pub(crate) struct TestCluster {
     changes: Vec<ObjectKey>,
     /// The agenda of the simulated leader.
     agenda: Agenda,
-    /// How many of `changes` have been added to the agenda.
+    /// How many entries of `changes` the simulated leader has already been told about.
     followed: usize,
 }
 

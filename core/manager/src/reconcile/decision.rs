@@ -40,8 +40,8 @@ impl Decision {
         earliest(self.service_wakeups.values().copied().min(), self.wake_at_ms)
     }
 
-    /// Moves the time requested with [`Self::wake_at`] into `service_wakeups`, under `service`. A loop calls this after
-    /// examining each service, so that the later round knows which service it was woken for.
+    /// Turns the timer requested with [`Self::wake_at`] into a timer for `service`. A reconcile loop calls this after
+    /// examining each service, so that it knows which service to examine again when the timer fires.
     pub(crate) fn assign_wakeup_to_service(&mut self, service: &ServiceId) {
         if let Some(at_ms) = self.wake_at_ms.take() {
             self.wake_service_at(service.clone(), at_ms);
@@ -53,7 +53,7 @@ impl Decision {
         *earliest_ms = at_ms.min(*earliest_ms);
     }
 
-    /// Adds the wakeups that another loop has requested, and ignores that loop's commands.
+    /// Adds the times at which `other`, the result of another reconcile loop, asks to run again. Ignores its commands.
     pub(crate) fn merge_wakeups(&mut self, other: Self) {
         if let Some(at_ms) = other.wake_at_ms {
             self.wake_at(at_ms);
@@ -92,7 +92,7 @@ pub(crate) struct TaskChanges<'a, 'f> {
 }
 
 impl<'a, 'f> TaskChanges<'a, 'f> {
-    /// Creates an empty collection. `new_id` generates the ids of new tasks.
+    /// Starts collecting the task changes of one reconcile loop. `new_id` generates the ids of new tasks.
     pub(crate) fn new(state: &'a State, usage: &'a Usage, now_ms: i64, new_id: &'f mut dyn FnMut() -> TaskId) -> Self {
         let decision = Decision::default();
         let placement = Placement::new(state, usage);

@@ -24,11 +24,11 @@ pub(crate) fn decide(state: &State, scope: &Scope, now_ms: i64) -> Decision {
     decision
 }
 
-/// Returns the command that destroys the secret's replaced values, for rotations that were told to erase the old value.
-/// Returns `None` if there is nothing to destroy.
+/// Returns the command that destroys old versions of the secret after a rotation with `--erase-old`, or `None` if there
+/// is nothing to destroy.
 ///
-/// Nothing is destroyed until such a rotation has succeeded. The command then covers every old version that has a value
-/// replaced by that rotation or by an earlier erasing one, unless something still needs the version.
+/// Nothing is destroyed until such a rotation has succeeded. Then the values that it and earlier such rotations
+/// replaced are destroyed in every old version that has them, unless something still needs that version.
 fn destroy_replaced_versions(state: &State, secret: &Secret) -> Option<Command> {
     let verified_version = erasing_rotations(state, secret)
         .filter(|rotation| rotation.phase == RotationPhase::Done)

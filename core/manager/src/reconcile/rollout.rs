@@ -34,9 +34,9 @@ pub(crate) fn decide(
 }
 
 impl<'a> TaskChanges<'a, '_> {
-    /// Advances the rollout of one service. File changes that need no monitoring are made in all tasks at once. Other
-    /// changes are made only in the next few tasks. Requests a wakeup for when a program's time to read a new file
-    /// runs out.
+    /// Advances the update or rotation of one service. Changes of secret files that cannot make a task fail at once are
+    /// made in all tasks, and other changes only in the next few. Also sets a timer for each deadline by which a
+    /// program must have read its new file.
     fn roll_out(&mut self, queue: &RolloutQueue<'a>) {
         let mut has_pending_steps = false;
         for task in queue.live_tasks() {
@@ -165,7 +165,7 @@ fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
 /// How far a rollout has got with one replica (slot) of the service. Times are in Unix milliseconds.
 #[derive(Clone, Copy)]
 pub(crate) enum SlotProgress<'a> {
-    /// This task still has to be changed.
+    /// The rollout has yet to replace this task or change its secret files.
     Pending(&'a Task),
     /// The replica is being changed, or its task has not been healthy for long enough yet.
     InProgress,

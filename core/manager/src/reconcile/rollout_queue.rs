@@ -33,8 +33,8 @@ pub(crate) struct RolloutQueue<'a> {
     /// For each secret whose rotation has to wait at this service, the number of the previous version. New tasks get
     /// that version in the meantime.
     versions_while_held_back: BTreeMap<&'a SecretId, u32>,
-    /// The secrets whose rotation is waiting, but whose previous version makes the service's tasks fail. As an
-    /// exception, new tasks get the new version of these secrets, because the update would otherwise just fail again.
+    /// The secrets whose rotation is waiting for an update of the service, but whose previous version makes the
+    /// service's tasks fail. New tasks get the new version of these secrets anyway, or the update would fail again.
     secrets_with_failing_old_version: BTreeSet<&'a SecretId>,
     wait_reasons: BTreeMap<&'a RotationId, String>,
 }
@@ -162,13 +162,13 @@ impl<'a> RolloutQueue<'a> {
         self.tasks().filter(move |task| !state.is_unreachable(task))
     }
 
-    /// The reachable tasks that should run and have not ended.
+    /// The service's tasks that should run and have not ended, except for those on nodes that are down.
     pub(crate) fn live_tasks(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
         self.reachable_tasks().filter(|task| task.is_live())
     }
 
-    /// The reachable tasks that have not ended. This includes tasks that are shutting down, but not tasks that are
-    /// being removed.
+    /// The service's tasks that have not ended. This includes tasks that are shutting down, but not tasks that are
+    /// being removed or whose node is down.
     pub(crate) fn unfinished_tasks(&self) -> impl Iterator<Item = &'a Task> + use<'a> {
         self.reachable_tasks().filter(|task| !task.status.state.is_final() && task.desired < TaskState::Remove)
     }
@@ -357,10 +357,10 @@ impl<'a> RolloutQueue<'a> {
         if template_restarts { current.cloned() } else { Some(desired) }
     }
 
-    /// Returns the secret files that the task would have after the changes that all tasks get at once.
+    /// Returns the secret files that the task would have after the changes that need not wait for a rolling update.
     ///
-    /// These changes are adding and removing files, going back from a failed version, and new versions after which the
-    /// task need not be watched for failures.
+    /// Those changes are adding or removing a file, reverting a version that was rolled back, and switching to a new
+    /// version that cannot make the task fail at once.
     pub(crate) fn files_after_immediate_changes(&self, task: &Task) -> Vec<SecretFile> {
         let mut files = self.files_without_restart(task);
         if task.node.is_none() {
@@ -421,11 +421,10 @@ fn on_change_actions(state: &State, service: &Service, rotation: &Rotation) -> V
     actions
 }
 
-/// Whether `rotation` must not overlap with similar rotations at this service.
+/// Whether `rotation` can make the service's tasks fail at once, through a restart, a signal or a health check. Such
+/// rotations run one at a time at each service, so that the cause of a failure is clear.
 ///
-/// That applies if it can make tasks fail at once, through a restart, a signal or a health check, because the cause of
-/// a failure would otherwise be unclear. Rotations with `on-change=auto` may overlap, so that a task with two new
-/// versions is replaced only once.
+/// Rotations with `on-change=auto` may overlap, so that a task with two new versions is replaced only once.
 fn must_run_alone(state: &State, service: &Service, rotation: &Rotation) -> bool {
     on_change_actions(state, service, rotation).iter().any(|on_change| match on_change {
         OnChange::Auto => false,

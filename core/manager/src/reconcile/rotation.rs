@@ -258,8 +258,8 @@ fn has_rolled_back(queue: &RolloutQueue<'_>, rollback: &Rotation) -> bool {
     all_tasks_switched(queue, rollback) && !queue.live_tasks().any(is_reloading)
 }
 
-/// Whether the rollback of `rotation` still has to wait for a worker to erase a file with the failed version. A file
-/// that the rollback leaves alone counts only if its erasure was requested for another reason.
+/// Whether the rollback of `rotation` still has to wait for a worker to erase a file with the failed version. Files of
+/// pinned or one-off services keep that version, so they count only if their erasure is pending anyway.
 fn awaits_erasure(state: &State, rotation: &Rotation) -> bool {
     let mut file_records = state.file_records_of_version(&rotation.secret, rotation.to);
     file_records.any(|(key, record)| record.is_live() && (record.erasure_pending || !is_kept_by_rollback(state, key)))

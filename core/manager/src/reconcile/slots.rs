@@ -126,12 +126,13 @@ pub(crate) fn has_ended_early(service: &Service, task: &Task) -> bool {
     has_failed(task) || (should_run_forever && task.status.state == TaskState::Complete)
 }
 
-/// Whether one of the task's files has a version whose rotation was rolled back.
+/// Whether one of the task's secret files holds a version that was marked as failed, because the rotation to it was
+/// rolled back.
 pub(crate) fn has_failed_version(state: &State, task: &Task) -> bool {
     task.files.iter().any(|file| is_failed_version(state, file))
 }
 
-/// Whether the file has a version whose rotation was rolled back.
+/// Whether the file holds a secret version that was marked as failed, because the rotation to it was rolled back.
 pub(crate) fn is_failed_version(state: &State, file: &SecretFile) -> bool {
     state.version(&file.secret, file.version).is_some_and(|version| version.state == VersionState::Failed)
 }

@@ -59,9 +59,9 @@ pub(crate) fn decide(
 struct SlotStatus<'a> {
     /// The current and earlier tasks that the restart policy takes into account.
     history: ServiceSlot<'a>,
-    /// The reachable tasks that should run and have not ended.
+    /// The replica's tasks that should run and have not ended, except for those on nodes that are down.
     live_tasks: Vec<&'a Task>,
-    /// Whether a reachable task was told to stop and has not ended yet.
+    /// Whether one of the replica's tasks was told to stop and has not ended yet. Tasks on down nodes do not count.
     is_stopping: bool,
     /// A task that may still run on a node that is down.
     unreachable_task: Option<&'a Task>,

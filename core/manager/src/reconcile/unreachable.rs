@@ -80,8 +80,8 @@ fn node_of<'a>(state: &'a State, task: &Task) -> Option<&'a Node> {
     state.nodes().get(task.node.as_ref()?)
 }
 
-/// Whether a task on a node that is down should be kept. It should if it had started, if its node may return, and if it
-/// would still be wanted then. No task is kept while the cluster's format is too old for that.
+/// Whether a task on a node that is down should be kept. It should if it had started, if its node may return, and if
+/// the service would still need it then. No task is kept while the cluster state's format predates this feature.
 fn should_keep_until_node_returns(state: &State, task: &Task) -> bool {
     let Some(node) = node_of(state, task) else { return false };
     let Some(service) = state.services().get(&task.service) else { return false };

@@ -9,7 +9,8 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::reconcile::cluster_fixture::{INPUT, Programs, TEMPLATE, TestCluster, digest};
 
-/// The files that a worker writes for the task, and the value that it inserts into a template.
+/// The files that a simulated worker reports for the task. A template gets an extra entry for the secret that it
+/// includes, and is left out if the task lacks that secret.
 fn written_files(task: &Task) -> Vec<SecretFile> {
     let mut files = task.files.clone();
     match task.file_at(INPUT) {

@@ -172,7 +172,7 @@ fn check_may_issue(
 }
 
 /// Checks that nothing may still use the database account of an old version of the secret. The next rotation gives that
-/// account a new password, which would lock out any such user.
+/// account a new password, which would lock out any program that still logs in with the old one.
 fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i64) -> Result<(), Failure> {
     for version in secret.versions.values().rev().filter(|version| Some(version.number) != secret.current) {
         let may_have_users = match state.credential_of(&secret.id, version.number, Kind::Account) {

@@ -128,8 +128,8 @@ pub(super) fn has_untracked_versions(state: &State, secret: &Secret) -> bool {
         && (untracked_keys(state, secret).next().is_some() || untracked_account(state, secret).is_some())
 }
 
-/// The versions that the secret's retire hook will have to revoke at their provider some day, but that are not recorded
-/// as keys yet. The hook exempts the versions that were replaced before the secret got a hook.
+/// The secret's versions that hold a key which its retire hook (a program) must one day revoke at the key's provider,
+/// but that the state does not track as keys yet. Versions replaced before the hook was set do not count.
 pub(super) fn untracked_keys<'a>(state: &'a State, secret: &'a Secret) -> impl Iterator<Item = &'a Version> {
     let hook = state.retire_hooks().get(&secret.id);
     secret.versions.values().filter(move |version| {
@@ -155,11 +155,11 @@ fn has_credentials(state: &State, id: &SecretId, kind: Kind) -> bool {
 /// The versions of a secret that come from a database role, and for which it is not recorded yet which of the role's
 /// two accounts they are.
 struct UntrackedAccounts {
-    /// The role, as `SOURCE:ROLE`.
+    /// The database role that the secret's values come from, as `SOURCE:ROLE`.
     from: String,
     current: Version,
-    /// The newest version other than `current`. It is set only if none of the secret's versions is recorded as an
-    /// account yet.
+    /// The secret's newest version other than `current`. It is set only if the state does not know for any version of
+    /// the secret which database account it logs in with.
     previous: Option<Version>,
 }
 
@@ -202,7 +202,7 @@ impl UntrackedAccounts {
         commands
     }
 
-    /// Decrypts a version, and finds out which of the role's accounts it is.
+    /// Decrypts a version of the secret, and finds out which of its database role's two accounts it logs in with.
     fn identify(&self, context: &Context, id: &SecretId, version: &Version) -> Option<Identity> {
         let value = decrypt_version(context, id, version)?;
         identify_account(context, &self.from, &value)
@@ -294,7 +294,7 @@ pub(super) fn account_names(context: &Context, from: &str) -> Option<[String; 2]
     context.hooks.accounts(&source.definition, source.path)
 }
 
-/// Finds out which account of the database role `from` the value logs in with. Returns `None` if it is neither.
+/// Finds out which of the two accounts of the database role `from` the value logs in with. Returns `None` if neither.
 pub(super) fn identify_account(context: &Context, from: &str, value: &SecretBytes) -> Option<Identity> {
     let source = SourcePath::resolve(context, from).ok()?;
     let name = context.hooks.account_in(&source.definition, source.path, value)?;

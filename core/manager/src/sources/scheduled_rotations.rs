@@ -126,7 +126,7 @@ impl Job {
     }
 }
 
-/// Tracks which secrets need a job, and when.
+/// Tracks which secrets need background work, such as a scheduled rotation or disabling an old account, and when.
 #[derive(Default)]
 struct Scheduler {
     /// When each secret is due for a new value.
@@ -210,7 +210,7 @@ impl Scheduler {
     }
 }
 
-/// The jobs that are due in one state.
+/// The background jobs for secrets, such as scheduled rotations, that are due at `now_ms`.
 struct Round {
     /// The jobs, each with the name of the source or hook that it calls (see `Job::provider`).
     jobs: Vec<(String, Job)>,

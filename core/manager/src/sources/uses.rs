@@ -24,7 +24,8 @@ use crate::worklist::earliest;
 /// The old value counts as in use for this long after a rotation has ended, because a program may have just read it and
 /// be about to use it.
 const GRACE_MS: i64 = 1_000;
-/// How long a program may keep using its old database account after it has read the new one, unless it is restarted.
+/// How long a program may stay logged in to its old database account after reading the new credentials, unless it is
+/// restarted.
 ///
 /// The old account can live on in child processes or in a connection pool. `MariaDB` closes idle connections after 8
 /// hours, and the program then has to log in again.
@@ -71,7 +72,8 @@ pub(super) fn must_wait_for_users(credential: &Credential) -> bool {
     credential.works() && !credential.is_revoked && !credential.is_running
 }
 
-/// Selects the uses that are recorded and shown to operators. Uses that end by themselves within seconds come last.
+/// Of the things that still use an old database account or key, selects those that are recorded and shown to operators.
+/// Uses that end by themselves within seconds come last.
 fn most_important_uses(uses: BTreeSet<Use>) -> Vec<Use> {
     // If the value is the secret's current one, no other use is worth showing. `Use::Current` sorts first, so it is
     // enough to look there.
@@ -142,7 +144,8 @@ pub(crate) fn next_timeout_ms(state: &State, id: &SecretId, uses: &[Use], now_ms
     timeout_ms
 }
 
-/// When the grace period after the secret's last rotation ends, or 0 if the secret has no rotations.
+/// Until when the secret's old value counts as in use just because a rotation has ended moments ago. Returns 0 if the
+/// secret has no rotations.
 fn grace_ends_ms(state: &State, id: &SecretId) -> i64 {
     let end_times = state.rotations_of(id).map(|rotation| rotation.finished_at_ms.saturating_add(GRACE_MS));
     end_times.max().unwrap_or(0)
@@ -202,7 +205,7 @@ fn uses_of_unconfirmed_copy(copy: &UnconfirmedCopy) -> Vec<Use> {
     }
 }
 
-/// A file with one version of a secret that a task has, or had earlier.
+/// One of a task's secret files, which may already be erased, with the state's record of it.
 struct TaskFile<'a> {
     state: &'a State,
     task: &'a Task,
@@ -332,11 +335,10 @@ struct LastRead<'a> {
 }
 
 impl LastRead<'_> {
-    /// Whether this read shows that the program has moved on from the erased file, and so no longer uses that file's
-    /// value.
+    /// Whether this read of a secret file shows that the program no longer uses the value of an erased file.
     ///
-    /// Comparing the times is not enough: an erasure is recorded only when its receipt arrives, which can be after the
-    /// program has read the next version.
+    /// Comparing the times is not enough: an erasure is recorded only when the worker's confirmation arrives, which can
+    /// be after the program has read the next version.
     fn supersedes(&self, erased_key: &FileRecordKey, erased_record: &FileRecord) -> bool {
         let is_newer_version = self.key.secret == erased_key.secret && self.key.version > erased_key.version;
         (self.is_present && is_newer_version) || self.at_ms >= erased_record.since_ms

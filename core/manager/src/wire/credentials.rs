@@ -108,8 +108,8 @@ fn credential_use(end: CredentialUseEnd, text: impl Into<String>, subcommand: &s
     v1::CredentialUse { text: text.into(), command: format!("wardroom {subcommand}"), end: end.into() }
 }
 
-/// The subcommand that restarts a program. Returns `None` for the programs of a host or of `wardroom run`, which
-/// wardroom cannot restart.
+/// The CLI subcommand that restarts the program's service. Returns `None` for a program that the cluster cannot
+/// restart, such as one that the host starts or one under `wardroom run`.
 fn restart_command(program: &Program) -> Option<String> {
     if program.is_restartable { Some(format!("service update --force {}", program.service)) } else { None }
 }

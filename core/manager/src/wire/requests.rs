@@ -56,7 +56,7 @@ pub(crate) fn requested_service_spec(
     validate_spec(state, spec)
 }
 
-/// Checks a spec as the state does, and sorts its grants.
+/// Checks a service spec with the same rules as the state machine, and sorts its grants.
 pub(crate) fn validate_spec(state: &State, spec: ServiceSpec) -> Result<ServiceSpec, Failure> {
     validate::service_spec(&spec, state.format())?;
     let grants = validate::grants(&spec.grants, |grant| state.secret_name(&grant.secret).to_owned())?;

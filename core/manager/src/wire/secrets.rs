@@ -1,4 +1,4 @@
-//! Converts secrets, rotations and file records for clients, never a value.
+//! Converts secrets, rotations and the records of delivered files to API messages. Secret values are never included.
 
 use std::collections::BTreeMap;
 
@@ -196,8 +196,8 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
     .into()
 }
 
-/// Returns the name of a file record's task. If the task is gone, uses the name that was recorded with its unconfirmed
-/// copy, or else an empty text.
+/// Returns the name of the task that was given the secret file `key`. If the task is gone, the name is known only if
+/// the state still lists the file as possibly not erased, and is empty otherwise.
 fn task_name(state: &State, key: &FileRecordKey) -> String {
     if let Some(task) = state.tasks().get(&key.task) {
         return task.name.clone();
@@ -219,8 +219,8 @@ fn unconfirmed_copy_to_proto(state: &State, key: &FileRecordKey) -> v1::Unconfir
     v1::UnconfirmedCopy { hostname: copy.hostname, location, rendered_files, swarm }
 }
 
-/// Describes a file on a removed node for which the state has no separate record of an unconfirmed copy. That happens
-/// before format 6, and once the limit of such records is reached.
+/// Describes a secret file that may remain on a removed node, if the state has stored no such description. It stores
+/// none before state format 6, or once it has reached its limit of them.
 fn copy_on_removed_node(state: &State, key: &FileRecordKey) -> UnconfirmedCopy {
     let hostname = match state.removed().get(key.node.as_str()) {
         Some(node) => node.name.clone(),

@@ -1,4 +1,5 @@
-//! Converts what is known about values in Docker Swarms: for clients, for workers, and from their reports.
+//! Converts the records of secret values that were copied into Docker Swarms: to API messages for clients and workers,
+//! and from workers' reports.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -48,7 +49,8 @@ fn nameless_service_with_all_hostnames(copy: &SwarmCopy) -> v1::SwarmService {
     v1::SwarmService { hostnames: hostnames.into_iter().cloned().collect(), ..v1::SwarmService::default() }
 }
 
-/// Collects the secrets that each task is still syncing, with their progress. Tasks without such secrets are left out.
+/// Collects from a worker's report the secrets that each task is still copying into a Docker Swarm, with their
+/// progress. Tasks without such secrets are left out.
 pub(super) fn syncing_secrets(tasks: &[v1::TaskReport]) -> Result<BTreeMap<TaskId, Syncing>, Failure> {
     let mut by_task: BTreeMap<TaskId, Syncing> = BTreeMap::new();
     for task in tasks {
@@ -69,7 +71,8 @@ pub(super) fn swarm_report_from_proto(task: &str, report: v1::SwarmReport) -> Re
     Ok(SwarmReport { task: TaskId::new(task), swarm_id: report.swarm_id, copies, is_complete: report.is_complete })
 }
 
-/// Converts one reported copy, and returns it with the secret and the version whose value it has.
+/// Converts a worker's report of where a Docker Swarm holds one secret value. Returns it with the secret's id and the
+/// version number.
 fn swarm_value_from_proto(value: v1::SwarmValue) -> Result<((SecretId, u32), SwarmCopy), Failure> {
     limits::check_id("secret", &value.secret_id)?;
     let v1::SwarmCopy { names, ids, services, unreachable, .. } = value.copy.unwrap_or_default();

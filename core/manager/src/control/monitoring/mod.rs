@@ -25,7 +25,7 @@ const MUTE_MAX_MS: i64 = 366 * 86_400_000;
 const NETWORKS_MAX: usize = 100;
 /// How many audit log forwarders (clients that copy the audit log to another system) one non-admin may register.
 const FORWARDERS_PER_PERSON_MAX: usize = 8;
-/// Once the cluster has this many audit forwarders, only admins may register more.
+/// Once this many forwarders (clients that copy the audit log elsewhere) are registered, only admins may add more.
 const FORWARDERS_MAX: usize = 24;
 /// Maximum length of a name or a setting, in bytes.
 const TEXT_MAX: usize = 300;

@@ -120,7 +120,7 @@ fn is_token_refusal(refusal: &Refusal) -> bool {
 
 /// The result of checking a valid join token.
 struct Admission {
-    /// The digest of the token.
+    /// The digest of the join token that the machine has presented.
     digest: [u8; 32],
     role: Role,
     /// The node that already has the joining machine's public key, if the machine has joined before.

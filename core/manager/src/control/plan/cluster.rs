@@ -285,7 +285,7 @@ impl<'a> Managers<'a> {
         }
     }
 
-    /// Warns about managers that are down, with the unlock key that each of them needs.
+    /// Adds a plan check that warns about each manager that is down, and says which unlock key it needs to start.
     pub(super) fn add_reachability_check(&self, plan: &mut Plan) {
         if self.down.is_empty() {
             plan.add_check(CheckLevel::Ok, "all managers are reachable");
@@ -308,7 +308,8 @@ impl<'a> Managers<'a> {
         }
     }
 
-    /// Adds a step for each manager that is down, and so stays locked although autolock is turned off.
+    /// For the preview of turning autolock off: adds a step for each manager that is down and will still need an unlock
+    /// key to start.
     fn add_still_locked_steps(&self, plan: &mut Plan) {
         let (confirmed_epoch, _) = self.state.keys().confirmed_unlock_key();
         for node in &self.down {

@@ -1,4 +1,5 @@
-//! Adds to plans what happens to a secret's database accounts, and to the keys that its retire hook revokes.
+//! Adds to the preview of a change what happens to the database accounts or API keys that a secret's values give access
+//! to, such as when an old one is disabled.
 
 use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanAction};
@@ -142,11 +143,11 @@ pub(super) fn add_revocation_steps(plan: &mut Plan, state: &State, secret: &Secr
     }
 }
 
-/// Adds a plan step for each of the `credentials` that an admin writes off, which means that wardroom stops trying to
-/// disable it.
+/// Adds a plan step for each old database account or key in `credentials`, which an admin tells the leader to stop
+/// trying to disable.
 ///
-/// Also warns if one of the `copies` contains an old account or key that still works. Once that copy is written off, it
-/// no longer delays the withdrawal.
+/// `copies` are leftover secret values that the admin stops tracking. If one is an old account or key that still works,
+/// this warns that the leader will no longer wait for that copy before it disables the account or key.
 pub(super) fn add_write_off_steps(
     plan: &mut Plan,
     state: &State,
@@ -170,7 +171,7 @@ pub(super) fn add_write_off_steps(
     }
 }
 
-/// Whether the value in this copy is an old account or key that has not been withdrawn yet.
+/// Whether the secret version in the file `copy` is an old database account or key that has not been disabled yet.
 fn has_working_old_credential(state: &State, copy: &FileRecordKey) -> bool {
     state.old_credentials(&copy.secret).any(|(key, credential)| key.version == copy.version && credential.works())
 }

@@ -214,7 +214,7 @@ fn manager_ids(state: &State) -> impl Iterator<Item = String> {
     state.managers().map(|manager| manager.id.to_string())
 }
 
-/// The hostnames of the workers that have files with certain versions of a secret.
+/// The hostnames of the workers that hold a secret value which the planned change replaces or revokes.
 struct WorkersWithValue {
     connected: Vec<String>,
     unreachable: Vec<String>,
@@ -238,7 +238,8 @@ impl WorkersWithValue {
         plan.proto.stays = self.unreachable;
     }
 
-    /// Adds a check that says whether all of these workers can erase the value at once.
+    /// Adds a plan check that says whether all workers that hold the secret value are connected, and so can erase it at
+    /// once.
     fn add_reachability_check(&self, plan: &mut Plan) {
         if self.unreachable.is_empty() {
             plan.add_check(v1::CheckLevel::Ok, "all workers that hold the value are connected");

@@ -224,8 +224,8 @@ fn add_reused_value_check(plan: &mut Plan, secret: &Secret, fingerprint: [u8; 32
     }
 }
 
-/// Plans the revocation of one version or of the whole secret. `shred` also makes earlier records of the value
-/// unreadable.
+/// Plans the revocation of one version or of the whole secret. With `shred`, the managers also replace their disk keys,
+/// so that remains of the value on their disks become unreadable.
 pub(crate) fn revocation(
     state: &State,
     secret: &Secret,
@@ -421,7 +421,7 @@ pub(crate) struct Pruned {
 pub(crate) struct RetentionRule {
     /// How many of the newest old versions stay.
     pub(crate) keep_newest: u32,
-    /// Versions that were replaced at this time or later stay too. In Unix milliseconds.
+    /// Old versions of the secret are not pruned if they were replaced at this time or later, in Unix milliseconds.
     pub(crate) keep_replaced_since_ms: i64,
 }
 

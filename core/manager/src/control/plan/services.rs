@@ -117,8 +117,8 @@ impl<'a> SpecUpdate<'a> {
         plan.finish_with_fingerprint(&format!("update {new_spec:?}"), inputs)
     }
 
-    /// Adds a step for each file that stays with new settings, is removed or is added. Also lists the hosts that lose
-    /// or receive files. `suffix` is appended to the detail of each step.
+    /// Adds a plan step for each secret file that the update adds, removes, or keeps with new settings. Also lists the
+    /// hosts that lose or receive files. `suffix` is appended to the detail of each step.
     fn add_grant_steps(&self, plan: &mut Plan, suffix: &str) {
         let tasks = counted(self.tasks.len(), "task");
         let (reconfigured, new_files): (Vec<&Grant>, Vec<&Grant>) =
@@ -191,8 +191,8 @@ impl<'a> SpecUpdate<'a> {
         add_auto_restart_steps(plan, self.state, self.service, self.new_spec, &auto_targets);
     }
 
-    /// Counts the tasks that the leader replaces for the new spec, no matter what their programs have read. That
-    /// includes the tasks that a paused update has not replaced yet.
+    /// Counts the tasks that the update is certain to replace, including those that a paused update has not replaced
+    /// yet. Tasks that `on-change=auto` might replace later, for not rereading a secret file, do not count.
     fn count_replaced_tasks(&self) -> usize {
         let Self { state, service, new_spec, .. } = *self;
         // Scaling or relabeling a service replaces no tasks. An earlier update may still be replacing some, but that is
@@ -216,8 +216,8 @@ impl<'a> SpecUpdate<'a> {
             .count()
     }
 
-    /// Whether an added grant changes the value in its file, or gives the file a value other than the one that a
-    /// running program last read from it.
+    /// Whether `grant`, which the update adds, gives programs a new value: either it replaces a grant of another secret
+    /// or version under the same file name, or a task last read a value from that file that is no longer granted.
     fn brings_new_value(&self, grant: &Grant) -> bool {
         let replaces_other_value = self
             .removed_grants
@@ -333,8 +333,8 @@ fn has_target(spec: &ServiceSpec, target: &str) -> bool {
     spec.grants.iter().any(|grant| grant.target == target)
 }
 
-/// The pseudo file name under which workers report that the expanded `template` contains the value of the grant
-/// `input`.
+/// Returns the pseudo file name under which workers report that the template file `template` has the value of the
+/// secret file `input` inserted into it.
 pub(super) fn target_of_value_in_template(template: &Grant, input: &Grant) -> String {
     Insertion { template: &template.target, input: &input.target }.target()
 }

@@ -14,7 +14,8 @@ use super::{Plan, counted};
 pub(super) const UNCONFIRMED_ERASURE: &str =
     "Docker does not confirm erasure: the Swarm's managers keep the value in their Raft log until it is compacted";
 
-/// Maps the name of each Docker Swarm service to the number of its tasks that have one of `copies`.
+/// Maps the name of each Docker Swarm service that uses one of these synced secret values to the number of its tasks
+/// that have them.
 fn count_tasks_by_service<'a>(copies: impl Iterator<Item = &'a SwarmCopy>) -> BTreeMap<&'a str, usize> {
     let mut task_counts = BTreeMap::new();
     for service in copies.flat_map(|copy| &copy.services) {
@@ -59,7 +60,8 @@ pub(super) fn add_rotation_warnings(plan: &mut Plan, state: &State, secret: &Sec
     }
 }
 
-/// The copies of one version, or of all versions for `None`, in the Docker Swarms that a service still syncs.
+/// The records of where Docker Swarms hold one version of the secret, or any version for `None`. Swarms that no service
+/// of this cluster syncs any more are left out.
 pub(super) fn synced_copies<'a>(state: &'a State, secret: &'a SecretId, version: Option<u32>) -> Vec<&'a SwarmCopy> {
     state
         .swarm_copies_of(secret)
@@ -69,7 +71,8 @@ pub(super) fn synced_copies<'a>(state: &'a State, secret: &'a SecretId, version:
         .collect()
 }
 
-/// Adds the steps that remove revoked copies from their Swarm services and from Docker's store.
+/// Adds the plan steps that take a revoked value from the Docker Swarm services that use it, and delete the Docker
+/// secrets that hold it.
 pub(super) fn add_revocation_steps(plan: &mut Plan, copies: &[&SwarmCopy]) {
     for (name, tasks) in count_tasks_by_service(copies.iter().copied()) {
         let detail = format!("Docker restarts {} without the secret, so the service may fail", counted(tasks, "task"));

@@ -13,10 +13,12 @@ use wardroom_state::model::unconfirmed_copy::{SecretValues, UnconfirmedCopy};
 
 use super::{Health, Plan};
 
-/// A warning lists at most this many locations, and counts the others.
+/// The warning about secret values that cannot be erased names at most this many files or machines, and counts the
+/// rest.
 const LOCATIONS_MAX: usize = 3;
 
-/// Warns if the versions that `is_affected` selects have copies that the cluster can no longer erase.
+/// Warns if the secret's value remains where the cluster can no longer erase it, such as on a removed machine. Only the
+/// version numbers that `is_affected` accepts count.
 pub(super) fn warn_about_lost_copies(
     plan: &mut Plan,
     state: &State,
@@ -35,8 +37,8 @@ pub(super) fn warn_about_lost_copies(
     plan.add_check(CheckLevel::Warn, format!("unreachable and not erased: {}{others}", listed.join(", ")));
 }
 
-/// Lists the locations of copies that the cluster can no longer erase, for the versions that `is_affected` selects.
-/// This includes removed machines that may still have those versions.
+/// Lists the places, such as removed machines, that may still hold the secret's value and where the cluster can no
+/// longer erase it. Only the version numbers that `is_affected` accepts count.
 fn lost_copy_locations(state: &State, secret: &SecretId, is_affected: impl Fn(u32) -> bool) -> BTreeSet<String> {
     let mut locations = BTreeSet::new();
     for (key, _) in state.file_records_of_secret(secret) {
@@ -57,8 +59,8 @@ fn lost_copy_locations(state: &State, secret: &SecretId, is_affected: impl Fn(u3
     locations
 }
 
-/// Whether nothing can erase the copy: its task has exited, or its Docker Swarm is no longer synced or has unreachable
-/// nodes.
+/// Whether the cluster can no longer erase this copy of a secret's value. That is so if the task that wrote it is no
+/// longer live or, for a copy in a Docker Swarm, if no service syncs that Swarm or some of its nodes are unreachable.
 fn is_lost(state: &State, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
     match copy.swarm() {
         Some(copy) => state.service_of_copy(copy).is_none() || !copy.unreachable.is_empty(),
@@ -66,17 +68,20 @@ fn is_lost(state: &State, key: &FileRecordKey, copy: &UnconfirmedCopy) -> bool {
     }
 }
 
-/// The copies, machines and credentials that an admin tells the cluster to stop tracking.
+/// What an admin tells the cluster to stop tracking: copies of secret values whose erasure is unconfirmed, removed
+/// machines that may still hold values, and old database accounts or keys that could not be disabled.
 #[derive(Default)]
 pub(crate) struct WriteOff {
     pub(crate) copies: Vec<FileRecordKey>,
     pub(crate) machines: Vec<NodeId>,
-    /// The secret values that we stop tracking on `machines`. `None` stands for all values.
+    /// The secret, or the one version of it, that is no longer reported as possibly remaining on `machines`. `None`
+    /// stands for all secrets.
     pub(crate) values: Option<SecretValues>,
     pub(crate) credentials: Vec<CredentialKey>,
 }
 
-/// Plans a write-off, with one step for each selected copy, machine and credential.
+/// Previews a write-off, after which the cluster stops tracking the `selected` leftovers of secrets, such as a value on
+/// a removed machine. The plan has one step for each of them.
 pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> Plan {
     let WriteOff { copies, machines, values, credentials } = selected;
     let mut plan = Plan::new(state, health);

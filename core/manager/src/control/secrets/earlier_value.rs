@@ -23,7 +23,7 @@ pub(super) struct EarlierValue {
     pub(super) origin: ValueOrigin,
 }
 
-/// Returns the number of the earlier version if the request is a rollback.
+/// If the request rolls a secret back to an earlier version's value, returns the number of that version.
 pub(super) fn requested_version(value: &v1::Value) -> Option<u32> {
     match value.source {
         Some(v1::value::Source::Earlier(number)) => Some(number),
@@ -41,7 +41,8 @@ pub(super) fn decrypt(context: &Context, secret: &SecretId, number: u32) -> Resu
     Ok(EarlierValue { value, origin: ValueOrigin::of_version(&version.id) })
 }
 
-/// Finds a version for a rollback. Fails if its value is gone, is already current, or was revoked in a later version.
+/// Finds version `number` so that the secret can be rolled back to its value. Fails if that value is gone or already
+/// current, or if a later version with the same value was revoked or destroyed.
 fn find_restorable_version<'a>(state: &State, secret: &'a Secret, number: u32) -> Result<&'a Version, Failure> {
     let name = &secret.name;
     let Some(version) = secret.versions.get(&number) else {

@@ -1,4 +1,5 @@
-//! Compares the new value of a rotation with the secret's other values, for its plan.
+//! Finds the problems with a secret's new value that the preview of a rotation reports, for example that the value is a
+//! key which was already revoked.
 
 use wardroom_api::ValueCheck;
 use wardroom_api::audit::Event;
@@ -69,7 +70,7 @@ pub(super) fn plan_checks(
 /// Whether the secret's retire hook (the program that revokes old keys at their provider) may already have revoked a
 /// key with one of these fingerprints.
 ///
-/// Fails if the audit log shows that this has definitely happened under an earlier release.
+/// Fails if the key is certainly revoked, according to an audit record from before the state tracked such keys.
 fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> Result<bool, Refusal> {
     if !state.retire_hooks().contains_key(&secret.id) {
         return Ok(false);
@@ -91,7 +92,8 @@ fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> 
     Ok(may_be_revoked)
 }
 
-/// Whether the audit log says that the version was retired. Before format 8, that was the only record of it.
+/// Whether the audit log says that the secret's retire hook has revoked this version's key at its provider. Before
+/// state format 8, that was the only record of it.
 fn audit_log_shows_retirement(state: &State, secret: &Secret, version: &Version) -> bool {
     let mut records = state.audit().rev().take_while(|record| record.at_ms >= version.created_at_ms);
     records.any(|record| match Event::parse(&record.action, &record.object, "ok", &record.detail) {

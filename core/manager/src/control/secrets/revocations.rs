@@ -16,7 +16,7 @@ use crate::{sources, wire};
 /// The fields of a secret that a revocation needs, copied out of the state.
 struct RevokedSecret {
     id: SecretId,
-    /// `None` stands for all versions.
+    /// The number of the version to revoke, or `None` to revoke all versions.
     version: Option<u32>,
     version_index: u64,
     /// A text such as `db v2 is revoked`. If disabling the secret's accounts or keys fails afterwards, the error

@@ -22,10 +22,10 @@ use crate::control::secrets::StoredVersion;
 use crate::wire::SameNames;
 use crate::wire::error::Failure;
 
-/// The length of a short hash if there is only one. This sets the rate of false positives in a scan: random text
-/// matches the hash of some secret value at about one position in 2 to the power of this number.
+/// Clients scan text for leaks by searching for short hashes of the secret values. This is the hash length in bits if
+/// there is only one hash. With more, the length grows, to keep chance matches at one in 2^12 text positions.
 const MARK_BITS_MIN: u32 = 12;
-/// The maximum length of the short hashes that clients search for.
+/// The maximum length, in bits, of the hashes of secret values that clients search for when they scan text for leaks.
 const MARK_BITS_MAX: u32 = 28;
 /// The minimum delay before each answer to a scan request, which slows down attempts to guess a value.
 const DELAY_MIN: Duration = Duration::from_millis(50);
@@ -56,8 +56,8 @@ pub(crate) async fn scan(call: Call, request: v1::ScanRequest) -> CallResult<v1:
     Ok(answer)
 }
 
-/// Does the work of a scan request, and writes the result to `answer`. The result is the values found in `passages`, or
-/// the short hashes to search for if there are no passages.
+/// Searches `passages`, the text excerpts that a client suspects of leaking secret values, and writes the result to
+/// `answer`. Without passages, `answer` gets short hashes of the values, with which the client finds such excerpts.
 ///
 /// Returns a summary for the audit log.
 fn search(call: &Call, passages: &[SecretBytes], answer: &mut v1::ScanResponse) -> Result<String, Failure> {
@@ -125,8 +125,8 @@ fn is_searchable(secret: &Secret, member: Option<Member<'_>>) -> bool {
         && member.is_none_or(|member| member.can_read(secret))
 }
 
-/// Adds to `answer` the short hashes (marks) that the client searches for, together with the hash key and the hash
-/// length in bits. Also lists the secrets whose values are too simple to search for.
+/// Adds to `answer` short hashes (marks) of the secret values, with which the client scans text for leaks, and the key
+/// and length of those hashes. Also lists the secrets whose values are too simple to search for.
 fn add_marks(context: &Context, values: &[SearchedValue], answer: &mut v1::ScanResponse) {
     // A value has secret parts (pieces), such as a password. Only a few bytes of each, its window, are hashed.
     let windows: BTreeSet<[u8; WINDOW]> =
@@ -148,7 +148,7 @@ fn add_marks(context: &Context, values: &[SearchedValue], answer: &mut v1::ScanR
     answer.too_plain = too_plain.into_iter().cloned().collect();
 }
 
-/// A version whose value was found in a passage. Leaks are sorted by these fields, in this order.
+/// A version of a secret whose value was found in the scanned text. Leaks are sorted by these fields, in this order.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct LeakedVersion<'a> {
     secret: &'a str,
@@ -156,8 +156,8 @@ struct LeakedVersion<'a> {
     state: i32,
 }
 
-/// Searches the passages for the secret values. Returns one `Leak` for each pair of a passage and a version that was
-/// found in it.
+/// Searches `passages`, the text excerpts that a client has submitted, for the secret values. Returns one `Leak` for
+/// each pair of a passage and a secret version found in it.
 fn find_leaks(values: &[SearchedValue], passages: &[SecretBytes]) -> Result<Vec<v1::Leak>, Failure> {
     let pieces: Vec<(&SearchedValue, &Piece)> =
         values.iter().flat_map(|value| value.pieces.iter().map(move |piece| (value, piece))).collect();

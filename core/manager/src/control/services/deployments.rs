@@ -44,7 +44,7 @@ fn prefix_refusal(subject: &str, failure: Failure) -> Failure {
     }
 }
 
-/// Creates the secret in the copy of the state, or rotates it if it exists.
+/// For a dry run of a deployment: creates the secret in `state`, a throwaway copy, or rotates it if it exists.
 fn apply_secret_to_copy(call: &Call, state: &mut State, secret: v1::PlannedSecret) -> Result<(), Failure> {
     validate::secret_name(&secret.name)?;
     wire::limits::check_labels(&secret.labels)?;
@@ -83,7 +83,7 @@ fn apply_secret_to_copy(call: &Call, state: &mut State, secret: v1::PlannedSecre
     call.apply_to_copy(state, command)
 }
 
-/// Creates the service in the copy of the state, or updates it if it exists.
+/// For a dry run of a deployment: creates the service in `state`, a throwaway copy, or updates it if it exists.
 fn apply_service_to_copy(call: &Call, state: &mut State, mut spec: v1::ServiceSpec) -> Result<(), Failure> {
     let existing = match state.find_service(&spec.name) {
         // `find_service` also matches ids. Only a match by name means that the service exists.

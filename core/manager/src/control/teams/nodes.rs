@@ -1,4 +1,5 @@
-//! Checks changes to the nodes that belong to a team. The team's members can become root on those nodes.
+//! Refuses changes that are unsafe because a team's members can become root on the nodes reserved for the team, such as
+//! promoting one to manager, or taking it from the team without draining it.
 
 use std::collections::BTreeMap;
 

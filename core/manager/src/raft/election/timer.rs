@@ -105,7 +105,7 @@ impl Elections {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Contact {
     pub(crate) vote: Vote,
-    /// Time since that leader or candidate was last heard, or since this manager's start.
+    /// Time since this manager last heard from the leader or candidate that it supports, or since it started.
     pub(crate) heard_ago: Duration,
     /// Whether this manager has started an election that is not decided yet.
     pub(crate) is_candidate: bool,

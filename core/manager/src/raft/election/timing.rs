@@ -15,7 +15,8 @@ use wardroom_keys::failpoint::is_planted;
 use crate::config::Timing;
 use crate::status_table::StatusTable;
 
-/// Number of recent measurements that are kept. Only their median is used, so that single stalls have no effect.
+/// How many recent disk write times or heartbeat round trips are kept. Only their median is used, so that single stalls
+/// do not affect Raft's timeouts.
 const WINDOW: usize = 9;
 /// How many disk writes happen one after another in an election. The shortest election timeout has to allow for all of
 /// them.

@@ -152,7 +152,8 @@ struct Store {
 }
 
 impl Store {
-    /// Opens the survivor's log and snapshots, and checks that they are complete and undamaged.
+    /// Opens the Raft log and snapshots of the manager that will form the new cluster alone, and checks that they are
+    /// complete and undamaged.
     fn open(survivor: &Survivor) -> Result<Self, ForceNewClusterError> {
         let (log, snapshots) = open_disk(&survivor.config, &survivor.keyring, &survivor.dependencies)?;
         let snapshot_meta = check_newest_snapshot(&snapshots)?;

@@ -23,7 +23,7 @@ struct Inner {
 }
 
 impl NewClusterMarker {
-    /// Reads the marker from the disk.
+    /// Checks the disk for the marker file which says that this manager was forced to form a new cluster.
     pub(crate) fn read(disk: Arc<dyn Disk>) -> io::Result<Self> {
         let is_set = disk.list("")?.iter().any(|name| name == FILE);
         Ok(Self(Arc::new(Inner { disk, is_set: AtomicBool::new(is_set) })))

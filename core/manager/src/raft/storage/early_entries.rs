@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::raft::types::LogId;
 
-/// How far the leader's disk has got with the entries that were reported early.
+/// Tracks the log entries that a leader has reported to openraft as durable before its disk has written them.
 #[derive(Default)]
 pub(super) struct EarlyEntries {
     /// The last entry that was reported to openraft as durable before it was on disk.
@@ -64,7 +64,7 @@ impl EarlyEntries {
         self.failure.is_some()
     }
 
-    /// Whether the disk has written every entry up to `id` that was reported early.
+    /// Whether all entries up to `id` that were reported to openraft as durable in advance are now really on disk.
     pub(super) fn are_durable_up_to(&self, id: Option<LogId>) -> bool {
         id.min(self.last_reported) <= self.last_durable
     }

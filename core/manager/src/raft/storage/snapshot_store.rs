@@ -283,7 +283,7 @@ impl SnapshotWatch {
 pub(crate) struct Coverage(Option<watch::Receiver<NewestSnapshot>>);
 
 impl Coverage {
-    /// Returns a coverage that allows every purge, for tests of a log without snapshots.
+    /// For tests of a log without snapshots: pretends that a snapshot covers every entry, so that any may be purged.
     #[cfg(test)]
     pub(crate) fn everything() -> Self {
         Self(None)

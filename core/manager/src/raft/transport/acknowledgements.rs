@@ -47,7 +47,7 @@ impl Acknowledgements {
         recorded.vote == vote && entry <= recorded.last_entry
     }
 
-    /// Records that a manager is missing an entry that it has acknowledged.
+    /// Records that the follower `raft_id` has lost a log entry after acknowledging it to this leader.
     pub(crate) fn note_lost_entries(&self, raft_id: u64) {
         self.0.send_if_modified(|table| {
             let Some(recorded) = table.get_mut(&raft_id) else {
