@@ -220,8 +220,8 @@ impl FileKeeper {
         outcome
     }
 
-    /// Call this after applying an assignment. Reports the files that it has removed as erased, and those that it has
-    /// assigned again as present. Then notes that the task's files have stopped changing.
+    /// Call this after applying an assignment. Reports the files that it has removed as erased if they are gone, and
+    /// those that it has assigned again as present. Then notes that the task's files have stopped changing.
     pub(super) fn send_remaining_receipts(&mut self) {
         self.send_withdrawn_receipts();
         self.receipts.end_file_change();

@@ -101,7 +101,7 @@ pub(super) fn note_departure(transaction: &mut Transaction<'_>, id: &NodeId) {
     }
 }
 
-/// After a restore from a backup, compares the list of all `files` on a worker with the restored state.
+/// After a restore from a backup or a single manager, compares the list of all `files` on a worker with the state.
 ///
 /// The worker stays on record as holding unknown secret values only for the files that the state has no record of. It
 /// will erase those files, but only after the programs that use them have stopped.

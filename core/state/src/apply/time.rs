@@ -12,8 +12,8 @@ use crate::model::ids::{NodeId, RotationId, SecretId, ServiceId, TaskId};
 use crate::model::network::Network;
 use crate::store::indexes::Id;
 
-/// Sets the state's time back to the time of the current command, along with the timestamps in the state that are later
-/// than that. Does nothing unless the command's time is earlier than the state's.
+/// Sets the state's time back to the time of the current command, along with later times at which things happened, such
+/// as the creation of a secret. Does nothing unless the command's time is earlier than the state's.
 pub(super) fn set_back(transaction: &mut Transaction<'_>) {
     let ahead_ms = u64::try_from(transaction.state.at_ms().saturating_sub(transaction.now_ms)).unwrap_or(0);
     if ahead_ms == 0 {

@@ -143,8 +143,8 @@ pub enum Suspicion {
     /// The cluster was restored from a backup or from a single manager, and this worker has not listed its files since.
     /// It may have received files that the restored state knows nothing about.
     NotReported,
-    /// After a restore from a backup, the worker has reported these secret files, of which the restored state has no
-    /// record. It has not erased them yet.
+    /// After a restore from a backup or from a single manager, the worker has reported these secret files, of which the
+    /// restored state has no record. It has not erased them yet.
     UnknownFiles(BTreeSet<FileRecordKey>),
 }
 

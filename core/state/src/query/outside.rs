@@ -31,8 +31,8 @@ impl State {
         }
     }
 
-    /// If the schedule must not create new secret values because the cluster was restored from a backup, returns when
-    /// that suspension began. Returns `None` if the schedule may run.
+    /// If the schedule must not create new secret values because the cluster was restored from a backup or from a
+    /// single manager, returns when that suspension began. Returns `None` if the schedule may run.
     pub fn schedule_suspended_since_ms(&self, schedule: &Schedule) -> Option<i64> {
         if !schedule.may_change_other_systems() {
             return None;

@@ -101,8 +101,8 @@ pub(crate) struct Format5 {
     /// Whether operators who are not admins may run programs on manager nodes, if those programs would have access to
     /// the machine itself.
     pub(crate) operators_on_managers: bool,
-    /// When the cluster was restored from a backup, as long as it therefore must not change other systems such as
-    /// databases; see [`State::outside_held_since_ms`].
+    /// When the cluster was restored from a backup or from a single manager, as long as it therefore must not change
+    /// other systems such as databases; see [`State::outside_held_since_ms`].
     pub(crate) outside_held_since_ms: Option<i64>,
     pub(crate) earlier_changes: AuditArchive,
     /// The token of each operator with the runner role, and the secrets that the token can fetch.

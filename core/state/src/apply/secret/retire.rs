@@ -294,7 +294,7 @@ fn end_attempt(
 }
 
 /// Destroys every old version with the same value as version `retired_number`, now that the retire hook has revoked
-/// that value at its provider.
+/// that value at its provider. A version that is in use again is revoked instead.
 fn destroy_retired_value(
     transaction: &mut Transaction<'_>,
     id: &SecretId,

@@ -90,7 +90,7 @@ pub struct Destination {
     pub kind: ReceiverKind,
     /// The host name in the receiver's URL, or the name of the hook program if the receiver is a hook.
     pub target: String,
-    /// The URL to which alerts are sent, encrypted with the cluster's master key.
+    /// The URL to which alerts are sent, encrypted with the cluster's master key. For a hook, the URL is empty.
     pub encrypted_address: Vec<u8>,
     /// The key that signs the messages, encrypted with the cluster's master key.
     pub encrypted_key: Option<Vec<u8>>,
