@@ -16,8 +16,8 @@ use wardroom_state::model::task::Task;
 use crate::replica::Changes;
 use crate::wire::networks_created_by_workers;
 
-/// Counts the tasks that have not ended on each node, port and network. It is updated with each change of the state, so
-/// that a new task can be placed without scanning all other tasks.
+/// Counts the tasks that occupy each node, port and network. A task that is shutting down occupies only its ports. The
+/// counts follow each change of the state, so that a new task can be placed without scanning all other tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Usage {
     by_task: BTreeMap<TaskId, Vec<Resource>>,

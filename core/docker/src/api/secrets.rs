@@ -201,8 +201,8 @@ fn refuse_earlier_value(secret: &v1::Secret, plan: &v1::Plan) -> Result<(), Erro
     Ok(())
 }
 
-/// Creates a secret or config. If the request's `SECRET_LABEL` names an existing secret, rotates that secret to the
-/// request's value instead.
+/// Creates a secret or config. If the request's `SECRET_LABEL` names a secret that has a current version, rotates that
+/// secret to the request's value instead.
 async fn create(request: &ApiRequest, is_config: bool, client: &Client) -> ApiResult {
     let spec: SentSpec = json::read_and_wipe(parse_body(request)?);
     // A separate connection keeps the value out of the buffers of the shared one.

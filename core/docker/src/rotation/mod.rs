@@ -141,8 +141,8 @@ pub(crate) async fn run(
     Ok(journal)
 }
 
-/// Reads the Swarm, advances the rotation as far as is possible without waiting, and updates its stored progress,
-/// `journal`. Fails if another client has deleted the new version or changed the rotation's phase.
+/// Reads the Swarm, advances the rotation by at most one step, and updates its stored progress, `journal`. Fails if
+/// another client has deleted the new version or changed the rotation's phase.
 async fn read_and_advance(
     poller: &Poller,
     new_version: &VersionName,

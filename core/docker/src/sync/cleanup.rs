@@ -118,8 +118,8 @@ impl SwarmSync {
         Ok(true)
     }
 
-    /// Whether wardroom has already tried to update the service to the secret version `to`, and Docker rolled that
-    /// back.
+    /// Whether this sync task has already tried to update the service to the secret version `to`, and Docker rolled
+    /// that back.
     fn was_move_rolled_back(&self, service: &Service, to: &VersionName) -> bool {
         let spec_before_move = self.specs_before_move.get(&(service.id.clone(), to.id.clone()));
         service.was_rolled_back_by_docker() && spec_before_move == Some(&service.spec.raw)

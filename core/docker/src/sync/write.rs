@@ -21,8 +21,8 @@ use crate::swarm::plan::{first_free_version, rotated_services};
 use crate::swarm::secrets::NewVersion;
 
 impl SwarmSync {
-    /// Advances the secret's running rotation as far as is possible without waiting, or returns `None` if there is no
-    /// such rotation. Revoked versions are cleaned up first.
+    /// Advances the secret's running rotation by at most one step, or returns `None` if there is no such rotation.
+    /// Revoked versions are cleaned up first.
     ///
     /// The rotation is cut short instead if its old version is revoked or deleted, or if its new value is no longer
     /// wanted. `wanted_file` is what the wardroom cluster wants the secret to contain now. If it is `None`, any value

@@ -34,8 +34,8 @@ pub(crate) fn decide(
 }
 
 impl<'a> TaskChanges<'a, '_> {
-    /// Advances the update or rotation of one service. Changes of secret files that cannot make a task fail at once are
-    /// made in all tasks, and other changes only in the next few. Also sets a timer for each deadline by which a
+    /// Advances the update or rotation of one service. Changes of secret files that need not wait for a rolling update
+    /// are made in all tasks, and other changes only in the next few. Also sets a timer for each deadline by which a
     /// program must have read its new file.
     fn roll_out(&mut self, queue: &RolloutQueue<'a>) {
         let mut has_pending_steps = false;
