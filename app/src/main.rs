@@ -104,7 +104,7 @@ fn parse_command_line() -> Result<CommandLine, ExitCode> {
 /// Disables core dumps, and tracing by other processes of the same user, because any command may have secrets in
 /// memory.
 ///
-/// Tasks do not inherit these settings. The helper process that starts a task leaves `main` before this is called.
+/// Tasks do not inherit these settings, because the helper process that starts a task never calls this function.
 fn harden_process() {
     for result in [process_hardening::forbid_core_files(), process_hardening::forbid_tracing()] {
         if let Err(error) = result {
@@ -239,7 +239,8 @@ fn exec_wardroom(command: &str, arguments: &Arguments) -> Report {
 /// Runs the console on the selected cluster until it is closed. Starts the user's own cluster first if necessary, but
 /// offers this machine's Docker Swarm instead of creating a new cluster.
 ///
-/// Afterwards, waits for the rotations that the console has started on a Docker Swarm, unless a signal has closed it.
+/// Afterwards, waits for the secret rotations that the console has started on a Docker Swarm. It does not wait if a
+/// signal has closed the console.
 fn run_console_on(selection: &Selection, arguments: &Arguments) -> Result<ConsoleExit, Report> {
     let selected_cluster = ClusterEndpoint::choose(selection, &endpoint::environment)?;
     let (target, advice) = match offer_docker_swarm::offer(&selected_cluster)? {

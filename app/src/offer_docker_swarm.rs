@@ -1,4 +1,4 @@
-//! Offers the Docker Swarm of this machine when `wardroom` would otherwise start a new cluster.
+//! Asks the user whether to open this machine's Docker Swarm, when `wardroom` would otherwise create a new cluster.
 
 use std::io::{self, Write};
 use std::path::Path;

@@ -26,7 +26,7 @@ use crate::share::{self, SharedDir};
 
 pub type ConsoleResult = Result<wardroom_console::Exit, Report>;
 
-/// How many managers and workers the local cluster has that plain `wardroom` creates on its first run.
+/// The number of managers and workers in the local cluster that `wardroom`, without a command, creates on first use.
 const MANAGERS: u8 = 3;
 const WORKERS: u8 = 2;
 

@@ -66,7 +66,8 @@ fn args_with_viewer_name(command: &str) -> Vec<String> {
     command.split(' ').chain([WATCHER]).map(str::to_owned).collect()
 }
 
-/// Creates a read-only operator in the cluster at `address`, and puts its bundle into `shared_dir` for all users.
+/// Creates a read-only user (an operator) in the cluster at `address`. Puts the file with its credentials into
+/// `shared_dir`, where all users of this machine can read it.
 pub async fn add_viewer(address: &str, shared_dir: &Path) -> Result<(), Report> {
     // An earlier demo on the same cluster may have left this operator behind. We no longer have its credentials, so
     // remove it and create it again.

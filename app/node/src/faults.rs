@@ -28,8 +28,8 @@ pub struct Faults {
     link: watch::Sender<Link>,
     /// While this is set, the disk behaves as if it were full.
     pub is_disk_full: Arc<AtomicBool>,
-    /// Whether the demo is in slow motion, in which deliveries and elections take seconds so that users can watch them.
-    /// The node's manager reads this when it starts.
+    /// Whether the demo is in slow motion, so that users can watch it: sending a change to a worker or electing a
+    /// leader then takes seconds. The node's manager reads this when it starts.
     pub is_slowed: Arc<AtomicBool>,
 }
 

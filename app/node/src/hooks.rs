@@ -113,11 +113,11 @@ impl DirectoryHooks {
         process.add_stderr_to_error(result).await
     }
 
-    /// Performs one operation, such as a read, at an external secret store or database. Each operation sets only its
-    /// own fields of the reply.
+    /// Performs one operation, such as a read, at an external secret store or database. The fields of the reply that do
+    /// not apply to this operation keep their defaults.
     ///
-    /// `full_path` is the path at the source, optionally followed by [`TRIM_SUFFIX`]. With that suffix, a read trims
-    /// the value.
+    /// `full_path` is the value's path in that system. If it ends with [`TRIM_SUFFIX`], a read removes a byte order
+    /// mark and a final newline from the value.
     async fn run_source_operation(
         &self,
         source: &Definition,
@@ -187,7 +187,7 @@ impl DirectoryHooks {
         }
     }
 
-    /// Limits how long a call to a source may take, because a database can accept a connection and then hang.
+    /// Limits how long a call to an external secret store or database may take, because it can connect and then hang.
     async fn with_source_timeout<T>(&self, call: impl Future<Output = Result<T, SourceError>>) -> io::Result<T> {
         match tokio::time::timeout(self.timeout, call).await {
             Ok(result) => Ok(result?),
@@ -251,7 +251,8 @@ impl Hooks for DirectoryHooks {
         wardroom_sources::account_in(&source, path.trim_end_matches(TRIM_SUFFIX), value)
     }
 
-    /// Returns the SQL that performs `step` on a database account, or an empty text if `source` cannot be parsed.
+    /// Returns the SQL that performs `step`, such as disabling, on a database account. `source` is the serialized
+    /// definition of the database. Returns an empty text if that cannot be parsed.
     fn sql_for(&self, source: &SecretBytes, step: AccountStep, account: &str) -> String {
         let Ok(source) = Definition::from_bytes(source) else { return String::new() };
         match step {
@@ -357,7 +358,7 @@ fn check_owner_and_mode(path: &Path, metadata: &Metadata) -> io::Result<()> {
 struct HookProcess {
     child: Child,
     group: ProcessGroup,
-    /// The value that the hook has written to file descriptor 3, or that it was given. It is masked in errors.
+    /// The secret value that the hook program has generated, or that it was given. It is masked in errors.
     value: Zeroizing<Vec<u8>>,
     /// The task that collects the end of the hook's standard error.
     stderr_reader: JoinHandle<SecretBytes>,
@@ -397,7 +398,7 @@ impl HookProcess {
         if status.success() { Ok(()) } else { Err(io::Error::other(format!("it failed with {status}"))) }
     }
 
-    /// Returns the end of the hook's standard error as one line, with everything masked that may be a value.
+    /// Returns the end of the hook's standard error as one line. Anything that may be a secret value is masked.
     async fn masked_stderr(&mut self) -> String {
         // The wait is limited, because a process that has left the process group can keep the pipe open.
         let stderr = match tokio::time::timeout(Duration::from_secs(1), &mut self.stderr_reader).await {
@@ -465,7 +466,7 @@ fn looks_like_secret(word: &[u8]) -> bool {
     word.len() >= MIN_MASKED_WORD_BYTES && word.iter().any(u8::is_ascii_digit)
 }
 
-/// Converts the manager's description of a CI job issuer to the type that `wardroom_sources` expects.
+/// Converts the URL and CA of a CI system that signs its jobs' tokens to the type that `wardroom_sources` expects.
 fn to_sources_issuer(issuer: JobIssuer<'_>) -> Issuer {
     Issuer { url: issuer.url.to_owned(), extra_roots: issuer.ca_pem.to_owned() }
 }

@@ -7,9 +7,9 @@ use wardroom_api::scan::WINDOW;
 /// The shortest run of base64 digits that is worth decoding. It yields [`WINDOW`] bytes, and the scan cannot recognize
 /// a secret in fewer.
 const BASE64_RUN_MIN: usize = 11;
-/// The entry in [`BASE64_VALUES`] for CR and LF, which may appear between the digits of a run.
+/// The entry in [`BASE64_VALUES`] for CR and LF, which may appear in the middle of base64 text.
 const LINE_BREAK: u8 = 64;
-/// The entry in [`BASE64_VALUES`] for a byte that ends a run.
+/// The entry in [`BASE64_VALUES`] for a byte that cannot be part of base64 text, and so ends it.
 const NOT_A_DIGIT: u8 = 65;
 
 /// Maps each byte to its six-bit value as a base64 digit, in the standard or the URL-safe alphabet. A table lookup is

@@ -8,7 +8,7 @@ pub(crate) struct Escape {
     pub(crate) name: &'static str,
     /// The first byte of every escape sequence.
     pub(crate) marker: u8,
-    /// Receives the bytes that follow a marker, and returns whether they form an escape sequence with it.
+    /// Receives the bytes after an escape character such as `%`, and returns whether they complete an escape sequence.
     pub(crate) is_sequence: fn(&[u8]) -> bool,
     pub(crate) decode: fn(&[u8]) -> Vec<u8>,
 }

@@ -16,7 +16,7 @@ const HEADER_BYTES_MAX: usize = 1024 * 1024;
 
 /// Tracks how many more bytes may be unpacked from one input.
 pub(crate) struct ExpansionBudget {
-    /// Becomes `None` when the budget is exceeded, and then stays `None`.
+    /// How many more bytes may be unpacked from an archive. Becomes `None` for good once that limit is exceeded.
     remaining_bytes: Cell<Option<u64>>,
 }
 
@@ -49,7 +49,7 @@ impl ExpansionBudget {
         })
     }
 
-    /// Fails if the budget has been exceeded.
+    /// Fails if an archive has expanded to more bytes than its size allows.
     pub(crate) fn check(&self) -> io::Result<()> {
         match self.remaining_bytes.get() {
             Some(_) => Ok(()),

@@ -23,7 +23,7 @@ pub use walk::Search;
 
 /// The result of [`find_in_image`].
 pub struct ImageSearch {
-    /// The index in `values` of the first secret that was found in the image, if any. The search stops there.
+    /// The index, among the values given to `find_in_image`, of the first one that was found. The search stops there.
     pub leaked_index: Option<usize>,
     pub bytes_searched: u64,
     /// One line for each location that could not be searched completely, with the reason.

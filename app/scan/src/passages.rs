@@ -18,11 +18,11 @@ use crate::encodings::for_each_decoding;
 use crate::staged::StagedFile;
 use crate::walk::Search;
 
-/// If the same suspicious piece of text occurs in many files, at most this many of them are remembered.
+/// The most locations, such as files, that are remembered for one piece of text that may contain a secret.
 const LOCATIONS_MAX: usize = 20;
 
-/// The supported range for the number of bits in a mark. The shortest marks fill one `u64` of the bitset, and the
-/// longest need 32 MiB.
+/// The supported lengths, in bits, of the hashes (marks) by which the scan recognizes parts of secrets. The scan keeps
+/// one bit for each possible hash, which takes one `u64` at the minimum and 32 MiB at the maximum.
 const MARK_BITS_MIN: u32 = 6;
 const MARK_BITS_MAX: u32 = 28;
 
@@ -31,10 +31,10 @@ const MARK_BITS_MAX: u32 = 28;
 pub struct Marks {
     hash_key: u64,
     bits_per_mark: u32,
-    /// One bit for each possible hash value. The bit is set if some secret has that hash.
+    /// One bit for each possible hash value. The bit is set if an eight-byte part of some secret has that hash.
     bitset: Vec<u64>,
-    /// If all secrets are ASCII, the high bit of each of the eight bytes, which lets `matches` reject non-ASCII text at
-    /// once. Otherwise 0.
+    /// A mask with the high bit of all eight bytes if every secret is ASCII, and otherwise 0. With it, `matches`
+    /// rejects eight bytes of text that are not ASCII, without hashing them.
     non_ascii_mask: u64,
 }
 
@@ -71,8 +71,8 @@ impl Marks {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Location {
     pub name: String,
-    /// The encodings that had to be removed to get the passage, such as `base64`, innermost first. Empty for plain
-    /// text.
+    /// The encodings, such as `base64`, that had to be decoded to reveal the possible secret, innermost first. Empty
+    /// for plain text.
     pub encodings: Vec<&'static str>,
 }
 
@@ -84,9 +84,9 @@ type SendPassages<'a> = dyn FnMut(Vec<Vec<u8>>) -> io::Result<()> + 'a;
 /// occurs in several places is sent only once.
 struct PassageCollector<'a> {
     marks: Marks,
-    /// Maps the hash of each collected passage to its index in `locations`.
+    /// Maps the hash of each piece of text that may contain a secret to the index of its entry in `locations`.
     index_by_hash: HashMap<u64, usize>,
-    /// The locations of each passage, in the order in which the passages were first seen.
+    /// For each piece of text that may contain a secret, the places where it was found. The oldest piece comes first.
     locations: Vec<Vec<Location>>,
     unsent: Vec<Vec<u8>>,
     send: &'a mut SendPassages<'a>,
@@ -158,7 +158,8 @@ impl PassageCollector<'_> {
 
 /// The result of [`find_passages`].
 pub struct PassageSearch {
-    /// The locations of each passage, in the order in which the passages were sent.
+    /// For each piece of text that was sent to the managers for checking, the places where it was found. The pieces are
+    /// in the order in which they were sent.
     pub locations: Vec<Vec<Location>>,
     pub bytes_searched: u64,
     /// One line for each location that could not be searched completely, with the reason.
@@ -242,8 +243,8 @@ fn search_target(search: &mut Search<'_>, target: &str, stdin: &mut dyn io::Read
 
 /// Searches an image in the local Docker Engine.
 ///
-/// If Docker fails before it exports any data, the error has the kind `NotFound`. The name was not a path either, so it
-/// was probably mistyped.
+/// If Docker fails before it exports any data, the error has the kind `NotFound`. The caller has already found that no
+/// file is called `image`, so the user has probably mistyped the name.
 fn search_docker_image(search: &mut Search<'_>, image: &str) -> io::Result<()> {
     let bytes_before = search.bytes_searched;
     let Err(error) = search.search_image(&["docker".to_owned()], image) else { return Ok(()) };

@@ -2,7 +2,7 @@
 
 use wardroom_engine::settings::Setting;
 
-/// The keys of a stack file that apply to both containers and processes, but not to a service without a program.
+/// The keys of a stack file that apply to both containers and processes, but not to a service that only writes files.
 pub const PROGRAM_KEYS: [&str; 9] = [
     "command",
     "user",
@@ -15,7 +15,7 @@ pub const PROGRAM_KEYS: [&str; 9] = [
     "env_file",
 ];
 
-/// The keys of a stack file that apply to every executor.
+/// The keys of a stack file that apply to every service, whether it runs containers or processes, or only writes files.
 const UNIVERSAL_KEYS: [&str; 3] = ["deploy", "secrets", "configs"];
 
 /// Whether the setting applies only to services that run containers.

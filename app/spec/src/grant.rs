@@ -12,7 +12,7 @@ use wardroom_report::Report;
 
 use crate::{csv_option, did_you_mean};
 
-/// The maximum number of grants of one service. The managers enforce the same limit.
+/// The maximum number of secrets and configs of one service. The managers enforce the same limit.
 const GRANTS_MAX: usize = 1_000;
 const SYNTAX_HINT: &str = "--secret NAME, or --secret source=NAME,target=FILE,uid=0,gid=0,mode=0444,on-change=auto";
 const KEYS: [&str; 7] = ["source", "src", "target", "uid", "gid", "mode", "on-change"];
@@ -20,7 +20,7 @@ const KEYS: [&str; 7] = ["source", "src", "target", "uid", "gid", "mode", "on-ch
 /// The permissions of a secret's file if the grant specifies none, as in Docker.
 pub(crate) const DEFAULT_MODE: u32 = 0o444;
 
-/// Returns a grant with Docker's default settings, and without a secret or a target.
+/// Returns a grant (the delivery of a secret to a service) with Docker's defaults, and no secret or file path yet.
 pub(crate) fn default_grant() -> v1::Grant {
     v1::Grant { mode: DEFAULT_MODE, ..v1::Grant::default() }
 }
@@ -94,7 +94,8 @@ pub fn config_target(target: &str, is_container: bool) -> String {
     if is_container { format!("/{relative_target}") } else { relative_target.to_owned() }
 }
 
-/// Checks that `new_grant` can be added to `grants`: there must not be too many, and each needs a target of its own.
+/// Checks that a service can get one more secret or config, `new_grant`: it must not have too many already, and the
+/// path of the new file must be unused.
 pub fn check_can_add(grants: &[v1::Grant], new_grant: &v1::Grant) -> Result<(), Report> {
     if grants.len() >= GRANTS_MAX {
         return Err(Report::usage("a service or a run can have at most 1,000 secrets and configs")
@@ -114,7 +115,7 @@ pub fn check_can_add(grants: &[v1::Grant], new_grant: &v1::Grant) -> Result<(), 
     Err(Report::usage(message).hint("give each grant its own target: source=NAME,target=FILE"))
 }
 
-/// Finds a grant whose target is the same file as `target`, even if the two paths are written differently.
+/// Finds the grant that delivers a secret to the file `target`, even if the two paths are written differently.
 fn find_by_target<'a>(grants: &'a [v1::Grant], target: &str) -> Option<&'a v1::Grant> {
     let path = normalize_target(target);
     // Looking for the file name first is much faster than normalizing every target.

@@ -12,8 +12,8 @@ use super::supervisor::RunningNode;
 /// task that panicked.
 const STOP_DEADLINE: Duration = Duration::from_secs(30);
 
-/// Installs a panic hook. The returned future completes with the source location of the first panic from which the
-/// agent cannot recover.
+/// Installs a panic hook. The returned future completes with the source location of the first panic in this process,
+/// not counting those that the agent catches and survives.
 pub fn first_panic() -> impl Future<Output = String> {
     let (sender, mut receiver) = watch::channel(None);
     let previous_hook = std::panic::take_hook();

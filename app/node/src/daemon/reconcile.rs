@@ -107,8 +107,8 @@ impl Supervisor {
     /// Stops and erases the node if the cluster has removed it. Otherwise starts its manager and its agent if they
     /// should run, and requests a new certificate if it needs one.
     ///
-    /// A removal that another cluster has reported is ignored. The response to a request for a certificate or for keys
-    /// arrives as an event, after which this function is called again.
+    /// A removal is ignored if it comes from a cluster that was split off with `--force-new-cluster`. The response to a
+    /// request for a certificate or for keys arrives as an event, after which this function is called again.
     pub async fn reconcile(&mut self) {
         let Node::Member(member) = &self.node else { return };
         let action = needed_action(certificate_state(member), &member.instructions());
@@ -373,7 +373,8 @@ fn request_certificate(member: &mut Member, environment: &DaemonEnvironment) {
 }
 
 /// Requests the cluster's keys from the other managers, in the background. `tls` must have a manager's certificate. If
-/// a worker is being promoted, `promotion_files` is its new identity, which is handed back together with the keys.
+/// a worker is being promoted, `promotion_files` is its new certificate and key, which are passed on in the
+/// `KeysFetched` event.
 pub fn request_keys(
     member: &mut Member,
     tls: NodeTls,

@@ -78,8 +78,8 @@ pub fn end_tasks(state_dir: &Path, socket: &Path) -> Result<(), Report> {
     host.end_tasks().map_err(|error| to_report(&error))
 }
 
-/// Returns the `files` directory next to the daemon's socket. Each service of the files executor gets a symlink there
-/// that points to its current secret files.
+/// Returns the `files` directory next to the daemon's socket. Each service that only delivers files and runs no program
+/// gets a symlink there, which points to its current secret files.
 fn service_paths_dir(socket: &Path) -> PathBuf {
     local_server::sibling_path(socket, "files")
 }

@@ -1,5 +1,5 @@
-//! Tests this machine from inside the daemon, so that the restrictions of its systemd unit apply. The test runs when
-//! the daemon starts, and for `wardroom doctor`.
+//! Tests whether this machine can do what tasks need. The test runs inside the daemon, so that the restrictions of its
+//! systemd unit apply: when the daemon starts, and for `wardroom doctor`.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -44,8 +44,8 @@ pub async fn run_at_start(service_paths: PathBuf) -> BTreeMap<String, String> {
     test.trials.iter().filter_map(v1::Trial::problem_fact).collect()
 }
 
-/// Runs the self-test for `wardroom doctor`, including containers and the connections to the managers. The response
-/// names a test file, which exists until the returned [`SelfTest`] is dropped.
+/// Tests for `wardroom doctor` whether this machine can run tasks, including containers, and reach the managers. The
+/// response has the path of a file that the test has written. It exists until the returned [`SelfTest`] is dropped.
 ///
 /// `self_test_context` is `None` unless a node runs. `service_paths` is the directory for the symlinks to the secret
 /// files of services.

@@ -40,13 +40,14 @@ pub struct DaemonEnvironment {
     pub hostname: String,
     /// The directory of hook programs. `None` stands for `hooks` in the state directory.
     pub hooks_dir: Option<PathBuf>,
-    /// The directory in which each service of the files executor gets a stable symlink to its secret files. `None` for
-    /// the nodes of an embedded cluster, which all share one machine.
+    /// The directory with one stable symlink for each service that only delivers files and runs no program. The symlink
+    /// points to the service's secret files. `None` for the nodes of an embedded cluster, which all share one machine.
     pub service_paths: Option<PathBuf>,
     /// The daemon's state directory. Setting it lets tasks keep running while the daemon restarts. `None` for the nodes
     /// of an embedded cluster.
     pub state_dir: Option<PathBuf>,
-    /// What the daemon has found out about this machine. The agent reports it to the managers.
+    /// Key-value pairs that the agent reports to the managers: what this machine has failed to do in the daemon's test
+    /// at its start, and the path in `service_paths`.
     pub machine_info: BTreeMap<String, String>,
     pub timing: Timing,
     pub faults: Faults,

@@ -1,5 +1,5 @@
-//! Opens, locks, checks and wipes the daemon's state directory. Only one process can hold its lock. A directory with
-//! other files is refused.
+//! Opens, locks, checks and wipes the daemon's state directory. Only one process can hold its lock. A directory that
+//! has unrelated files and no `node.json` is refused.
 //!
 //! ```text
 //! node.json        the state of this node (manifest.rs)

@@ -66,7 +66,7 @@ pub struct Supervisor {
     /// Cancelled when the node has to stop. This also interrupts an operation in progress, such as a join that is
     /// waiting for a manager.
     pub stop: CancellationToken,
-    /// Cancelled before `stop` if the daemon is going to start again.
+    /// Signals that the coming stop is part of a restart, so tasks may keep running. It is cancelled before `stop`.
     will_restart: CancellationToken,
     status: watch::Sender<NodeStatus>,
     /// What the self-test needs to connect to the managers. It contains the node's key, so it is `None` unless the node
@@ -160,7 +160,7 @@ impl Supervisor {
         outcome
     }
 
-    /// Stops the agent, but leaves the tasks running that the daemon's next run can adopt.
+    /// Stops the agent. Tasks that the daemon can take over after its restart keep running.
     async fn stop_agent_for_restart(&mut self) {
         if let Node::Member(member) = &mut self.node
             && let Some(agent) = member.agent.take()
@@ -441,7 +441,8 @@ pub struct RunningNode {
 }
 
 impl RunningNode {
-    /// Waits until the supervisor has resumed the node in its state directory. An error means that it has exited.
+    /// Waits until the supervisor has read the state directory, and has tried to start the node that is saved there, if
+    /// any. Fails if the supervisor exits first.
     pub async fn wait_until_started(&mut self) -> Result<(), Report> {
         let has_started = self.status.wait_for(|status| status.membership != STARTING).await.is_ok();
         if has_started { Ok(()) } else { Err(self.wait_for_failure().await) }
@@ -461,7 +462,7 @@ impl RunningNode {
         }
     }
 
-    /// Stops the node, but leaves the tasks running that its next run can adopt.
+    /// Stops the node. Tasks that the node can take over when it starts again keep running.
     pub async fn stop_for_restart(self) -> Result<(), Report> {
         self.will_restart.cancel();
         self.stop().await

@@ -26,7 +26,8 @@ use crate::server::control_router::ControlRouter;
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(if cfg!(test) { 50 } else { 8 });
 /// The pause between the dummy writes that keep the cluster busy while a fault hits the leader.
 const WRITE_INTERVAL: Duration = Duration::from_millis(2);
-/// How long to wait for a leader that was cut off to publish a status that shows an uncommitted entry.
+/// After a demo has disconnected its leader, how long to wait until that leader's status shows a Raft entry that it
+/// cannot commit. The demo's users are meant to see that entry.
 const STATUS_TIMEOUT: Duration = Duration::from_millis(400);
 /// How long to pause after a manager has published a status, so that it reaches the clients before they are
 /// disconnected.

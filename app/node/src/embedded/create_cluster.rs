@@ -61,8 +61,8 @@ pub fn create_cluster(dir: &Path, spec: &NewCluster, random: &dyn Random) -> Res
     result
 }
 
-/// Generates the cluster's root and master key, and writes the state directory of each node. Returns the manifest with
-/// these nodes, and the command that bootstraps the cluster.
+/// Generates the cluster's root CA and master key, and writes the state directory of each node. Returns the manifest
+/// with these nodes, and the command that bootstraps the cluster.
 fn create_nodes(
     dir: &Path,
     mut manifest: Manifest,

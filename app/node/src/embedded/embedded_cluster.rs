@@ -322,7 +322,8 @@ impl Cluster {
     }
 
     /// Finishes creating a cluster through the current leader, after the first manager has lost its leadership. As
-    /// [`Manager::initialize`] would, commits `first_change`, which creates the state, then selects the newest format.
+    /// [`Manager::initialize`] would, commits `first_change`, which creates the replicated state, and then raises that
+    /// state's format version to the newest one.
     async fn initialize_on_new_leader(&self, first_change: Command) -> Result<(), Report> {
         let leader = self.wait_for_leader().await?;
         // The first manager may have committed the change before it was replaced.

@@ -96,7 +96,8 @@ impl ControlRouter {
         (self.wait_then_build_error)().await;
     }
 
-    /// Returns a clone of this router that adds and removes the manager of `node`.
+    /// Returns a clone of this router for the node with the hostname `node`. Methods such as `add_manager` and
+    /// `remove_manager` of the clone act on that node's manager.
     pub fn for_node(&self, node: &str) -> Self {
         Self { node: node.into(), ..self.clone() }
     }

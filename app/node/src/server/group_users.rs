@@ -23,7 +23,8 @@ const UNRESTRICTED_METHODS: [&str; 3] =
     ["/wardroom.v1.Daemon/Info", "/wardroom.v1.Lock/GetLock", "/wardroom.v1.Lock/Unlock"];
 
 /// Wraps the daemon's own services, so that [`authorize`] first checks the role of a user who has access through the
-/// socket's Unix group. While no manager runs, it relies on a marker file that exists if not all of them are admins.
+/// socket's Unix group. While no manager runs, such users are refused if a marker file in `manager_dir` says that some
+/// members of the group are not admins.
 pub fn with_role_check(services: Routes, router: ControlRouter, manager_dir: &Path) -> Routes {
     let marker = manager_dir.join(MARKER_FILE);
     let role_check = middleware::from_fn(move |mut request: Request, next: Next| {
@@ -40,8 +41,8 @@ pub fn with_role_check(services: Routes, router: ControlRouter, manager_dir: &Pa
 
 /// Checks whether a user who connects through the socket's Unix group may make this call. Other callers always may.
 ///
-/// A running manager looks up the user's role. Without one, the call is allowed unless the `marker` file says that some
-/// group members are not admins.
+/// A running manager looks up the user's role. While no manager runs, the call is allowed unless the `marker` file
+/// exists, which means that some group members are not admins.
 fn authorize(request: &mut Request, router: &ControlRouter, marker: &Path) -> Result<(), Status> {
     if !is_from_group_user(request) || UNRESTRICTED_METHODS.contains(&request.uri().path()) {
         return Ok(());

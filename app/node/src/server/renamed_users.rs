@@ -42,8 +42,8 @@ pub fn check_not_renamed(manager_dir: &Path, user: &LocalUser, uid: u32) -> io::
     )))
 }
 
-/// Returns the earlier name of the account with this `uid`, if it seems to have been renamed. Returns `None` if its
-/// current `name` is known, or if `uid` was never recorded.
+/// Returns the earlier name of the Unix account with this `uid`, if it seems to have been renamed. Returns `None` if
+/// `uids` lists its current `name`, or does not list its `uid`.
 fn former_name<'a>(uids: &'a UidsByName, name: &str, uid: u32) -> Option<&'a str> {
     if uids.contains_key(name) {
         return None;

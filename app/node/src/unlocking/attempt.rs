@@ -37,7 +37,7 @@ pub struct LockedKeyring {
 /// A key that unlocks at least one manager.
 pub(super) struct AcceptedKey {
     pub(super) key: UnlockKey,
-    /// Describes for the audit log whether the key was entered as a whole or as shares.
+    /// Says for the audit log whether the unlock key was entered whole, or rebuilt from its parts (shares).
     pub(super) method: &'static str,
     /// How many wrong keys were entered before this one.
     pub(super) wrong_keys: u32,
@@ -60,8 +60,8 @@ impl UnlockAttempts {
         self.keyrings.sort_by(|one, other| one.hostname.cmp(&other.hostname));
     }
 
-    /// Removes a manager that is no longer locked. When no locked manager is left, the collected shares and the count
-    /// of wrong keys are reset.
+    /// Removes a manager that is no longer locked. If it was the last one, also forgets the parts of unlock keys that
+    /// were entered, and the count of wrong keys.
     pub(super) fn remove(&mut self, node_id: &str) {
         self.keyrings.retain(|keyring| keyring.file.node != node_id);
         if self.keyrings.is_empty() {

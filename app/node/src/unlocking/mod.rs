@@ -202,8 +202,8 @@ pub fn service<R: Send + 'static>(
     LockServer::new(LockService { locks, router, requests, build_lock_request })
 }
 
-/// Implements the Lock gRPC API. `R` is the type of the request that asks the managers' owner to lock them:
-/// `DaemonRequest` for a daemon, and `ClusterRequest` for an embedded cluster.
+/// Implements the gRPC API that locks and unlocks this process's managers. To lock them, it queues a request of type
+/// `R`: `DaemonRequest` in a daemon, and `ClusterRequest` in an embedded cluster.
 struct LockService<R> {
     locks: LockedManagers,
     router: ControlRouter,

@@ -5,20 +5,22 @@ use wardroom_keys::{Share, ShareCollection, UnlockKey};
 
 use crate::refusal::Refusal;
 
-/// An incomplete set of shares is deleted this long after its last share was entered.
+/// Shares (parts of a split unlock key) that are too few to rebuild the key are deleted this long after the last of
+/// them was entered.
 const SET_LIFETIME_MS: i64 = 15 * 60 * 1000;
 /// How many incomplete sets of shares are kept at once. A key can be split more than once, and shares from different
 /// splits cannot be combined, so each split is collected separately.
 const SETS_MAX: usize = 4;
 
-/// The shares that were entered so far.
+/// The shares (parts of a split unlock key) that users have entered so far.
 #[derive(Default)]
 pub struct Shares {
-    /// One entry for each split of the key, ordered by when its last share was entered, oldest first.
+    /// The entered shares (parts of an unlock key), grouped so that each set holds those that were created together.
+    /// The set to which a share was added last comes last.
     sets: Vec<ShareSet>,
 }
 
-/// The collected shares that come from the same split of a key.
+/// The entered shares (parts of an unlock key) that were created together, and can therefore be combined.
 struct ShareSet {
     id: [u8; 4],
     shares: ShareCollection,
@@ -31,16 +33,16 @@ impl ShareSet {
     }
 }
 
-/// The result of adding a share.
+/// The result of entering one more share (one part of a split unlock key).
 pub enum Collected {
-    /// More shares are needed.
+    /// Too few shares (parts of the unlock key) were entered to rebuild the key.
     Incomplete,
     Key(UnlockKey),
-    /// There are enough shares, but the key that they combine to does not match their check value.
+    /// Enough shares (parts of the unlock key) were entered, but the rebuilt key does not match the checksum in them.
     Forged,
 }
 
-/// How many shares of a set were entered, and how many it takes to recover the key.
+/// How many shares (parts of a split unlock key) were entered, and how many it takes to rebuild the key.
 #[derive(Default)]
 pub struct ShareProgress {
     pub collected: u32,
@@ -93,7 +95,7 @@ impl Shares {
         }
     }
 
-    /// Returns when the next set expires, or `None` if there is no set.
+    /// Returns the earliest time at which entered shares (parts of an unlock key) expire, or `None` if there are none.
     pub fn next_expiry_ms(&self) -> Option<i64> {
         self.sets.iter().map(ShareSet::expiry_ms).min()
     }

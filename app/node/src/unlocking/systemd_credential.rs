@@ -7,10 +7,11 @@ use std::path::Path;
 use wardroom_keys::SecretBytes;
 
 const CREDENTIAL_NAME: &str = "wardroom.unlock-key";
-/// At most this much of the credential is read, which is far more than any set of shares needs.
+/// The most that is read from the systemd credential with the unlock key. Even a key in many parts needs far less.
 const BYTES_MAX: u64 = 64 * 1024;
 
-/// Returns the lines of the systemd credential, each of which is a key or a share. Empty if there is no credential.
+/// Returns the lines of the systemd credential that unlocks the manager. Each is an unlock key, or one part of a split
+/// one. Empty if there is no credential.
 pub fn read_systemd_credential() -> Vec<SecretBytes> {
     match std::env::var_os("CREDENTIALS_DIRECTORY") {
         Some(dir) => read_credential_lines(Path::new(&dir)),
@@ -18,7 +19,8 @@ pub fn read_systemd_credential() -> Vec<SecretBytes> {
     }
 }
 
-/// Returns the non-empty lines of the credential in `dir`, trimmed. If the file cannot be read, there are no lines.
+/// Returns the trimmed, non-empty lines of the unlock key's file in `dir`, systemd's directory of credentials. If the
+/// file cannot be read, there are no lines.
 fn read_credential_lines(dir: &Path) -> Vec<SecretBytes> {
     match read_secret_file(&dir.join(CREDENTIAL_NAME)) {
         Ok(text) => {

@@ -17,12 +17,12 @@ const BASE64_LENGTH_MIN: usize = 16;
 enum LineEnd {
     #[default]
     Other,
-    /// The line ends with base64, but not with the 64 or 76 characters after which base64 is usually wrapped.
+    /// The line ends with base64 whose length is neither 64 nor 76, the usual widths of a wrapped line.
     Base64,
     /// The line ends with exactly 64 or 76 characters of base64, so the value may continue on the next line.
     FullBase64Line,
-    /// Like `FullBase64Line`, but this line is itself the continuation of a wrapped value. An error has already been
-    /// reported for that value.
+    /// The line continues a wrapped base64 value, and is full (64 or 76 characters), so another may follow. An error
+    /// has already been reported for that value.
     ReportedContinuation,
 }
 

@@ -37,15 +37,16 @@ impl<T> Located<T> {
 /// A group of compose file keys that wardroom ignores or refuses, together with the reason that the user is given.
 #[derive(Clone, Copy)]
 pub struct KeyReason {
-    /// One or more keys, separated by spaces.
+    /// One or more compose file keys, separated by spaces, such as `credential_spec isolation`.
     pub keys: &'static str,
-    /// The explanation for the user. If it is empty, the keys are ignored without a warning.
+    /// Tells the user why these compose file keys are ignored or refused. If it is empty, ignoring causes no warning.
     pub reason: &'static str,
 }
 
 pub type KeyReasons<'t> = &'t [KeyReason];
 
-/// Returns each single key that the `rows` list, together with the reason of its row.
+/// Flattens a table of ignored or refused compose file keys. Each row lists several keys and one reason for the user;
+/// this returns one `(key, reason)` pair for each key.
 pub fn keys_with_reasons(rows: KeyReasons<'_>) -> impl Iterator<Item = (&'static str, &'static str)> {
     rows.iter().flat_map(|&row| row.keys.split(' ').map(move |key| (key, row.reason)))
 }

@@ -5,7 +5,7 @@ use std::cell::Cell;
 
 const BYTES_MAX: usize = 16 * 1024 * 1024;
 
-/// Counts the bytes that have been inserted into one file so far.
+/// Counts how many bytes variables and env files have expanded to in one file, so that the total can be limited.
 #[derive(Default)]
 pub struct InsertionBudget {
     used_bytes: Cell<usize>,
@@ -15,7 +15,7 @@ impl InsertionBudget {
     pub const EXCEEDED_MESSAGE: &str =
         "variables and env_file insert more than 16 MiB in total; use long values less often";
 
-    /// Counts this many more bytes as inserted.
+    /// Adds the size of a variable's value or of an env file to the total that one file has expanded to.
     pub fn charge(&self, bytes: usize) {
         self.used_bytes.set(self.used_bytes.get().saturating_add(bytes));
     }
@@ -24,10 +24,10 @@ impl InsertionBudget {
         self.used_bytes.get() > BYTES_MAX
     }
 
-    /// Looks up a variable, and counts the length of its value as inserted bytes.
+    /// Looks up a variable, and adds the length of its value to the total that one file has expanded to.
     ///
-    /// Once the limit is exceeded, every variable is returned as empty. So the caller must check [`Self::is_exceeded`]
-    /// and refuse the file.
+    /// Once that total exceeds the limit, every variable is returned as empty. So the caller must check
+    /// [`Self::is_exceeded`] and refuse the file.
     pub fn lookup_and_charge(&self, name: &str, lookup: &dyn Fn(&str) -> Option<String>) -> Option<String> {
         if self.is_exceeded() {
             return Some(String::new());

@@ -130,11 +130,11 @@ enum InterpolationError {
 /// The operator between the name and the operand in an expression such as `${NAME:-operand}`.
 #[derive(Clone, Copy)]
 enum Operator {
-    /// `-` uses the operand if the variable is not set.
+    /// `${NAME-text}` expands to `text` if the variable is not set.
     Default,
-    /// `?` fails if the variable is not set, with the operand as the message.
+    /// `${NAME?message}` fails with `message` if the variable is not set.
     Required,
-    /// `+` uses the operand if the variable is set, and is empty otherwise.
+    /// `${NAME+text}` expands to `text` if the variable is set, and to nothing otherwise.
     Alternative,
 }
 

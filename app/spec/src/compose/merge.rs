@@ -124,8 +124,8 @@ fn merge_maps(mut merged: Vec<Entry>, later: Vec<Entry>, path: &[&str], problems
     merged
 }
 
-/// Appends the `later` elements to the elements of an earlier file. If an element has the same key as an existing one,
-/// it replaces that one as a whole. For example, a replaced mount keeps none of its earlier settings.
+/// Appends the `later` elements to the list of an earlier file. An element that `rule` counts as a duplicate, such as a
+/// mount at the same path, replaces the earlier one as a whole and keeps none of its settings.
 fn merge_lists(mut merged: Vec<Node>, later: Vec<Node>, rule: Rule) -> Vec<Node> {
     let mut index_by_key: BTreeMap<String, usize> = BTreeMap::new();
     for (index, element) in merged.iter().enumerate() {
@@ -258,8 +258,8 @@ fn mount_key(mount: &Node) -> Option<String> {
     Some(target.trim_end_matches('/').to_owned())
 }
 
-/// Returns the key that identifies a service's secret or config when lists are merged. The key is its target, which
-/// defaults to the name of its source.
+/// Returns what identifies a service's secret or config when the lists of two compose files are merged: the path of its
+/// file. That is `target:`, or else the name of the secret or config.
 fn grant_key(grant: &Node) -> Option<String> {
     let target = match &grant.value {
         Value::Scalar(short_form) => short_form.text.as_str(),

@@ -12,8 +12,8 @@ use super::yaml_tree::{Entry, Node, Value};
 /// The name and the labels that one version of a secret or config has in a Docker Swarm.
 pub struct Version {
     pub name: String,
-    /// The labels with which Docker should create the version. `None` if the version already exists in the Swarm. It is
-    /// then used as it is, whatever value the compose file specifies.
+    /// The labels with which Docker should create this secret or config. `None` if it already exists in the Docker
+    /// Swarm. It is then used as it is, whatever value the compose file specifies.
     pub labels: Option<BTreeMap<String, String>>,
 }
 
@@ -61,8 +61,9 @@ fn find_version<'a>(
     None
 }
 
-/// Builds the declaration of a secret or config that uses `version`. It repeats all fields of the original, because
-/// Docker replaces a declaration as a whole when it merges files.
+/// Builds the compose file entry that points a secret or config at `version`, the Docker Swarm object for its value. If
+/// Docker has to create that object, the entry repeats the fields of `original`, because Docker replaces such an entry
+/// as a whole when it merges files.
 fn override_declaration(original: &Node, directory: &Path, version: &Version) -> Node {
     let mut declaration = MapBuilder::default();
     let Some(version_labels) = &version.labels else {

@@ -59,7 +59,7 @@ fn check_size_and_utf8<'a>(file: &Arc<str>, bytes: &'a [u8], problems: &mut Prob
     }
 }
 
-/// Returns the location of the character that follows `prefix`, which is the beginning of the file.
+/// Returns the line and column just after `prefix`. `prefix` is the file's text from its start up to that point.
 fn location_after(file: &Arc<str>, prefix: &str) -> SourceLocation {
     let last_line = prefix.rsplit('\n').next().unwrap_or_default();
     SourceLocation {

@@ -21,7 +21,7 @@ const NO_PREFIX: &str = "";
 /// Lists the keys that may appear in the YAML map for an object of type `O`, and says how each is treated. Keys of
 /// nested maps are written as paths, such as `deploy.mode`.
 pub struct KeyTable<O: 'static> {
-    /// The path of each key that is applied, and the setting that receives its value.
+    /// Pairs each supported YAML key, written as a path such as `deploy.mode`, with the setting that gets its value.
     pub settings: Vec<(&'static str, &'static Setting<O>)>,
     pub ignored: KeyReasons<'static>,
     pub refused: KeyReasons<'static>,
@@ -80,8 +80,8 @@ impl<O> KeyTable<O> {
     }
 }
 
-/// Selects the keys of the map whose path is `prefix`, and removes that prefix. For example, the prefix `deploy.` turns
-/// `deploy.mode` into `mode`, and omits `deploy.placement.preferences`.
+/// From a table of ignored or refused compose file keys, selects those directly below `prefix`, and removes that
+/// prefix. For example, `deploy.` turns `deploy.mode` into `mode`, and omits `deploy.placement.preferences`.
 fn keys_directly_below(prefix: &str, rows: KeyReasons<'static>) -> Vec<KeyReason> {
     let mut selected = Vec::new();
     for (path, reason) in keys_with_reasons(rows) {

@@ -16,7 +16,7 @@ use super::yaml_tree::SourceLocation;
 use super::{NAMESPACE_LABEL, dotenv};
 use crate::networks::join_network;
 
-/// What the conversion needs to know in addition to the compose file.
+/// What is needed, besides the compose file itself, to convert that file into services and secrets for the cluster.
 pub struct DeployContext<'a> {
     /// The name of the stack. It is empty when a single service is edited. That service keeps its own name, and gets no
     /// stack label.
@@ -53,7 +53,8 @@ pub fn name_in_cluster(key: &str, explicit_name: Option<&String>, is_external: b
     }
 }
 
-/// Adds the label that marks an object as part of `stack`. That name is empty for a single service, which gets none.
+/// Adds the label that marks an object as part of `stack`. Does nothing if `stack` is empty, as it is when a single
+/// service is edited.
 pub fn add_stack_label(labels: &mut BTreeMap<String, String>, stack: &str) {
     if !stack.is_empty() {
         labels.insert(NAMESPACE_LABEL.to_owned(), stack.to_owned());
@@ -140,7 +141,8 @@ fn convert_secrets(
     secrets
 }
 
-/// Converts all services, and sorts them by name. Stops with an error if variables and env files insert too much text.
+/// Converts the services of a compose file into specs, sorted by name. Stops with an error if the variables and env
+/// files that they use exceed a total size limit.
 fn convert_services(
     compose: &Compose,
     context: &DeployContext<'_>,

@@ -314,8 +314,8 @@ fn first_keyring(
 
 /// Creates the keyring for a manager that is restored from a backup.
 ///
-/// If the backup's `state` has a confirmed unlock key, `Keyring::join` builds the keyring around that key. Otherwise
-/// `Keyring::create` generates one. Autolock is turned on if that state requires it.
+/// If the backup's `state` stores an unlock key that an operator has confirmed, the keyring uses that key, and autolock
+/// is turned on if `state` requires it. Otherwise a new unlock key is generated.
 pub fn restored_keyring(
     manifest: &Manifest,
     master_key: &MasterKey,

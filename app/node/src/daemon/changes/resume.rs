@@ -13,7 +13,7 @@ use crate::refusal::Refusal;
 use crate::requests::NodeEvent;
 
 impl Supervisor {
-    /// Resumes the node in the state directory, if there is one, and publishes its first status.
+    /// Starts the node that is saved in the state directory, if there is one, and publishes the daemon's first status.
     pub async fn resume(&mut self) -> Result<(), Report> {
         if let Some(mut manifest) = Manifest::read(self.state_dir.dir())? {
             self.apply_advertise_option(&mut manifest)?;
@@ -69,7 +69,8 @@ impl Supervisor {
     /// Starts the node that `manifest` describes. Without `keys`, a manager reads its keyring from disk.
     ///
     /// A manager or agent that fails to start is retried later. Any other error leaves the node in the state
-    /// [`Node::Broken`], and ends those tasks of the previous run that cannot be adopted later.
+    /// [`Node::Broken`]. Tasks from before the daemon's restart are then ended, unless an agent can take them over
+    /// later.
     pub async fn start_node(&mut self, mut manifest: Manifest, keys: Option<OpenManagerKeys>) {
         if let Err(report) = self.try_start_node(&mut manifest, keys).await {
             let reason = format!("{}. Then start the daemon again", Refusal::from(report).text);

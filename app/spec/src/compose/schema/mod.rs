@@ -1,5 +1,5 @@
-//! Reads the merged tree into typed services, secrets, networks and volumes. `to_spec` resolves names and references
-//! later.
+//! Reads the YAML tree of the merged compose files into typed services, secrets, networks and volumes. `to_spec`
+//! resolves names and references later.
 
 mod networks;
 mod ports;
@@ -27,7 +27,7 @@ pub struct Declaration<T> {
     pub name: Option<String>,
     /// Whether the object already exists, so that the stack does not create it.
     pub is_external: bool,
-    /// The settings with which the object is created if it is not external.
+    /// The settings with which the stack creates this network or volume, unless it is marked `external`.
     pub settings: T,
 }
 

@@ -68,7 +68,8 @@ pub struct SecretReference {
     pub kind: Kind,
     /// The key of the secret or config in its top-level section.
     pub source: Located<String>,
-    /// Where the target is written in the file. If it was omitted, this is the location of the source.
+    /// Where the compose file specifies `target:`, the path of the secret's file. If it does not, this is where it
+    /// names the secret.
     pub target_location: SourceLocation,
     /// The settings of the file that the service gets, such as its path and mode. The secret's name is filled in later.
     pub grant: v1::Grant,
@@ -124,7 +125,7 @@ fn read_origin(fields: &mut Fields<'_, '_>, kind: Kind, is_external: bool) -> Op
     if origins.len() == 1 { origins.pop() } else { None }
 }
 
-/// Reads `secrets:` or `configs:` of a service. An element that has the same target as an earlier one is refused.
+/// Reads `secrets:` or `configs:` of a service. An element with the same file path as an earlier one is refused.
 pub fn read_references(
     elements: &[Node],
     kind: Kind,
@@ -158,7 +159,8 @@ pub fn read_references(
     references
 }
 
-/// Reads a reference that is only the key of a secret or config. It gets the default target and settings.
+/// Reads an element of a service's `secrets:` or `configs:` that is only a name, such as `- db`. The secret's file gets
+/// the default path and settings.
 fn read_short_form(node: &Node, kind: Kind, subject: &str, problems: &mut Problems) -> Option<SecretReference> {
     let source = read_located_text(node, subject, problems)?;
     let mut grant = default_grant();
@@ -166,7 +168,7 @@ fn read_short_form(node: &Node, kind: Kind, subject: &str, problems: &mut Proble
     Some(SecretReference { kind, source, target_location: node.location.clone(), grant })
 }
 
-/// Reads a reference that is a map, with keys such as `source`, `target` and `mode`.
+/// Reads an element of a service's `secrets:` or `configs:` that is a map, with keys such as `source` and `mode`.
 fn read_long_form(node: &Node, kind: Kind, subject: &str, problems: &mut Problems) -> Option<SecretReference> {
     let mut fields = Fields::nested(node, subject, problems);
     let source = fields.take_located_text("source");
@@ -216,8 +218,8 @@ fn refuse_invalid_value(fields: &mut Fields<'_, '_>, key: &str, location: &Sourc
     fields.problems.refuse(location, message);
 }
 
-/// Returns the target for a reference that specifies none. As in Docker, the file is named after the source, and a
-/// config is placed in the root directory.
+/// Returns the file path for a service's secret or config that has no `target:`. As in Docker, the file is named after
+/// the secret or config (`source`), and a config is placed in the root directory.
 fn default_target(source: &Located<String>, kind: Kind) -> Located<String> {
     match kind {
         Kind::Secret => source.clone(),
@@ -225,7 +227,7 @@ fn default_target(source: &Located<String>, kind: Kind) -> Located<String> {
     }
 }
 
-/// Returns the normalized path of a target, or reports an error if it is not a safe file name.
+/// Returns the normalized `target:` of a secret or config, the path of its file. Reports an error if it is unsafe.
 fn validate_target(target: &Located<String>, subject: &str, problems: &mut Problems) -> Option<String> {
     let path = &target.value;
     let reason = if path.split('/').all(|component| component.is_empty() || component == ".") {

@@ -323,7 +323,8 @@ fn is_container_key(key: &str) -> bool {
     EXTRA_CONTAINER_KEYS.contains(&key) || settings_under_key.any(requires_container)
 }
 
-/// Refuses absolute targets for a service that runs processes, because their files are always in `/run/secrets`.
+/// Refuses an absolute path as the `target:` of a secret. This is for a service that runs plain processes and no
+/// containers, whose secret files are always in `/run/secrets`.
 fn check_process_targets(service: &Service, problems: &mut Problems) {
     for reference in &service.secrets {
         if reference.grant.target.starts_with('/') {

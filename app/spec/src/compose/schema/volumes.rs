@@ -39,8 +39,8 @@ pub fn read_declaration(entry: &Entry, problems: &mut Problems) -> Declaration<v
     Declaration { name, is_external, settings }
 }
 
-/// Reads `volumes:` of a service. The sources are not resolved yet: a bind mount may still have a relative path, and a
-/// volume has its key under the top-level `volumes:`.
+/// Reads `volumes:` of a service. The `source` of each mount is left as written: it may be a relative path on the host,
+/// or a key of the top-level `volumes:` and not yet the volume's name in the cluster.
 pub fn read_mounts(elements: &[Node], service_key: &str, problems: &mut Problems) -> Vec<Located<v1::Mount>> {
     let subject = format!("service {service_key}: volume");
     let mut mounts = Vec::new();
