@@ -46,14 +46,14 @@ pub enum Effect {
 /// The result of looking up a path that the user has typed.
 #[derive(Debug)]
 pub struct PathInfo {
-    /// A description of the file, without its content.
+    /// What kind of content the file has and how large it is, without the content itself.
     pub file: Result<String, ReadFileError>,
     /// The possible completions: the sorted names in the path's directory that start with its last component. The name
     /// of a directory ends with a slash.
     pub names: Vec<String>,
 }
 
-/// Why a file cannot be described.
+/// Why the file at a path that the user has typed cannot be read.
 #[derive(Debug, thiserror::Error)]
 pub enum ReadFileError {
     #[error("cannot read {path}: {source}; check that the path exists on this machine")]

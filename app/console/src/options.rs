@@ -17,14 +17,14 @@ pub struct TuiOptions {
     pub ascii: bool,
     pub background: Background,
     pub mouse: bool,
-    /// Turns off the animations on the map, so that it shows only the result of each event.
+    /// Turns off the animations on the Cluster screen, so that it shows only the result of each event.
     pub no_motion: bool,
     pub keys: KeyOverrides,
     /// The name of the selected context. As in Docker, a context is a saved connection to one cluster.
     pub context: Option<String>,
-    /// The names of all contexts.
+    /// The names of all contexts, which are the user's saved cluster connections.
     pub contexts: Vec<String>,
-    /// The colour that the settings assign to the selected context.
+    /// The colour that the user's settings assign to the current cluster connection, such as red for production.
     pub colour: Option<Tone>,
     /// Whether the cluster's managers run in this process and stop with it.
     pub hosts_cluster: bool,
@@ -46,7 +46,7 @@ pub struct TuiOptions {
 /// Who the user is, according to the client certificate. If the role is `viewer`, the console is read-only.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct OperatorIdentity {
-    /// The operator's id; the cluster view has the name.
+    /// The id of the operator that the certificate was issued to.
     pub id: String,
     /// `viewer`, `operator` or `admin`.
     pub role: &'static str,

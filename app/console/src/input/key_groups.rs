@@ -16,7 +16,7 @@ const PASTE_GAP_MAX: Duration = Duration::from_millis(150);
 /// The most keys that may arrive at once and still count as typed. A few typed keys can pile up while the connection
 /// stalls, but more than this many are treated as a paste.
 const TYPED_AHEAD_MAX: usize = 5;
-/// The most keys that a group stores. This is enough for the longest secret value, even with CR LF line ends.
+/// The most key presses that are collected as one paste. This fits the longest secret value, even with CR LF line ends.
 const KEYS_MAX: usize = 1_100_000;
 
 /// Whether these keys, which arrived together, are few enough to have been typed and not pasted. Repeats of a key that

@@ -16,7 +16,7 @@ use crate::rows::lists;
 pub use menu::{common_offers, menu, menu_key};
 pub use offers::{Offer, key_bar_entries, offers};
 
-/// What receives the keys: a list of the screen, or an overlay or page in front of it.
+/// What receives key presses: a list of the screen, or an overlay or page in front of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Context {
     List(ListId),

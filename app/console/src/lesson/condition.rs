@@ -10,7 +10,7 @@ use super::mistake::Cause;
 /// The word that stands for the value that a fact had when the lesson began.
 const START: &str = "start";
 const AND: &str = "and";
-/// Compares the actual value of a fact (first) with the expected value (second).
+/// An operator in a lesson's condition, such as `>=`. It gets the actual value first and the expected value second.
 type Comparison = fn(&Value, &Value) -> bool;
 
 const OPERATORS: [(&str, Comparison); 6] =
@@ -61,7 +61,7 @@ impl Fact {
     }
 }
 
-/// One or more checks, joined by `and`. The condition holds if all of them do.
+/// One or more comparisons joined by `and`, such as `secret pin version = 2`. The condition holds if all of them do.
 #[derive(Clone, Debug)]
 pub struct Condition(Vec<Check>);
 
@@ -131,7 +131,7 @@ impl<'a> Words<'a> {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AcceptedValues {
     AnyText,
-    /// Only the values that the fact can actually have.
+    /// Only values that the compared property can actually have, such as `revoked` for a secret's state.
     OnlyPossible,
 }
 
@@ -148,7 +148,7 @@ pub fn parse(text: &str, accepted_values: AcceptedValues) -> Result<Condition, C
     }
 }
 
-/// Reads one check, including the `and` after it. Also returns whether the text ends after this check.
+/// Reads one comparison, such as `secret pin version = 2`, and the `and` after it. Also returns whether it is the last.
 fn read_check(words: &mut Words<'_>, accepted_values: AcceptedValues) -> Result<(Check, bool), ConditionError> {
     let fact = read_fact(words)?;
 

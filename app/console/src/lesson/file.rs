@@ -31,10 +31,10 @@ pub struct Lesson {
     pub goals: Vec<Goal>,
 }
 
-/// The version of the lesson file format. It tells which layout of the console the lesson's keys were written for.
+/// The version of the lesson file format. It tells which release's key bindings and screens the lesson expects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// The layout up to wardroom 0.4. This is the default for a file without `format`.
+    /// The lesson expects the key bindings and screens up to wardroom 0.4. This is the default without `format`.
     First,
     Second,
 }
@@ -42,14 +42,15 @@ pub enum Format {
 #[derive(Clone, Debug)]
 pub struct Goal {
     pub task: String,
-    /// The keys with which the learner should start. They are displayed beside the task.
+    /// The keyboard keys that the learner should press first. They are displayed beside the goal's instructions.
     pub keys: String,
     /// The goal is reached once this condition holds.
     pub until: Condition,
     /// The keys and texts that the console types when the learner asks to be shown the solution.
     pub show: Vec<String>,
     pub hint: Prose,
-    /// Shows the learner where to look: the console highlights the first row with this name, or that contains it.
+    /// Shows the learner where to look: the console highlights the first row whose name is this text, or else the first
+    /// row that contains the text.
     pub look: Prose,
     /// The explanation that is shown once the goal is reached.
     pub notice: Prose,
@@ -116,7 +117,7 @@ pub fn read(text: &str) -> Result<Lesson, Vec<Mistake>> {
     read_with(text, AcceptedValues::AnyText)
 }
 
-/// Like [`read`], but stricter: comparing a fact with a value that it can never have is also a mistake.
+/// Like [`read`], but also rejects a condition with an impossible value, such as `secret pin state = purple`.
 pub fn check(text: &str) -> Result<Lesson, Vec<Mistake>> {
     read_with(text, AcceptedValues::OnlyPossible)
 }

@@ -134,7 +134,8 @@ async fn run_dated_lines(
     Ok(())
 }
 
-/// Removes the files of the samples. They include the private keys of the sample operators, which are no longer needed.
+/// Removes the files that were used to fill the demo with sample data. They include the private keys of the sample
+/// operators, which are no longer needed.
 fn remove_sample_files(address: &str) -> Result<(), RequestError> {
     let Some(dir) = files_dir(address) else { return Ok(()) };
     fs::remove_dir_all(dir).map_err(RequestError::WriteFiles)

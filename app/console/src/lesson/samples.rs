@@ -121,7 +121,7 @@ pub fn files() -> Vec<(String, String)> {
     FILES.iter().map(|(name, content)| ((*name).to_owned(), (*content).to_owned())).collect()
 }
 
-/// Returns the commands that create the samples, oldest first.
+/// Returns the commands that fill a demo with sample secrets and services, oldest first.
 pub fn lines() -> Vec<DatedLine> {
     let mut lines: Vec<DatedLine> = HISTORY.iter().map(|(ago, text)| dated_line(*ago, text)).collect();
     lines.extend(SERVICES.iter().map(|service| dated_line(NOW, &service.command())));

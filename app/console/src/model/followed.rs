@@ -24,7 +24,8 @@ pub struct FollowedChanges {
     /// Whether the result is a success, a warning or a failure. `None` while the changes are still under way.
     pub level: Option<Level>,
     pub text: String,
-    /// Whether the current screen already shows the result's notes on what is left to do. The message then omits them.
+    /// Whether the current screen already lists what is left to do after the change. If so, the message with the result
+    /// omits those notes.
     pub screen_shows_notes: bool,
     /// When the changes began, or when they got their result.
     pub since_ms: i64,
@@ -51,7 +52,7 @@ impl FollowedChanges {
         self.level.is_none()
     }
 
-    /// Whether the progress or the result is still on the screen. A warning or a failure stays longer than a success.
+    /// Whether the message about these changes is still shown. A warning or a failure stays longer than a success.
     pub fn is_visible(&self, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(self.since_ms);
         match self.level {

@@ -19,7 +19,7 @@ pub struct Geometry {
     pub machines: Vec<MachineArea>,
     /// The area of each tab's name, and the screen that a click on it opens.
     pub tabs: Vec<(Rect, ScreenId)>,
-    /// The number of lines that fit on the text page.
+    /// The number of lines that fit in the open text viewer, such as the help or the manual.
     pub text_page_height: Option<usize>,
     /// The number of lines by which the plan of an operation can be scrolled.
     pub plan_max_top: Option<usize>,

@@ -36,31 +36,31 @@ pub enum StolenItem {
     DiskAndKey,
     Backup,
     BackupAndKey,
-    /// A worker, identified by its node id.
+    /// A stolen worker machine, identified by its node id.
     Worker(String),
     /// The certificate of a person or the token of a runner, identified by the operator's id.
     Operator(String),
     JoinToken(Role),
 }
 
-/// The secrets that a thief can read.
+/// How many secrets a thief could read after stealing one item, such as a manager's disk or a join token.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Opens {
     Nothing,
     Unknown,
     Exactly(usize),
     UpTo(usize),
-    /// Everything in a backup. Contains the number of current values in the backup, if that is known.
+    /// The thief can read every secret in a stolen backup. Contains the number of current values in it, if known.
     Backup(Option<usize>),
     Everything,
 }
 
 #[derive(Debug)]
 pub struct TheftAdvice {
-    /// Whether the steps help only if they are taken before the theft, as opposed to repairing the damage afterwards.
+    /// Whether the advice helps only if it is followed before a theft, as opposed to repairing the damage afterwards.
     pub is_preventive: bool,
     pub steps: &'static str,
-    /// The command of the first step.
+    /// The command line that carries out the first of the advised `steps`.
     pub command: Option<String>,
 }
 

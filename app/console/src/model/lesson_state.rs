@@ -25,7 +25,7 @@ pub struct LessonState {
     pub is_hidden: bool,
     /// The keys that the lesson still has to press to demonstrate a goal, each with the pause after it in milliseconds.
     pub pending_keys: VecDeque<(Key, i64)>,
-    /// When to press the first of `pending_keys`.
+    /// When the console simulates the next key press in `pending_keys`, to show the learner a solution.
     pub next_key_at_ms: i64,
 }
 
@@ -43,7 +43,7 @@ pub enum LessonStage {
     Failed(String),
 }
 
-/// The progress of resetting a demo to its samples, which the user starts by pressing F4 twice.
+/// The progress of resetting a demo to its sample secrets and services, which the user starts by pressing F4 twice.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum DemoReset {
     #[default]

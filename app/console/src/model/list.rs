@@ -14,7 +14,7 @@ use wardroom_view::secrets::SecretState;
 use super::geometry::Viewport;
 use super::{Fields, Filter};
 
-/// The key of the summary row that hides a list's older rows. Opening that row shows them.
+/// The key of the summary row that stands in for rows of little interest, such as erased files. Opening it shows them.
 pub const FOLDED_ROWS_KEY: &str = "(older)";
 
 const GROUP_PREFIX: &str = "(group)";
@@ -54,11 +54,12 @@ impl SortOrder {
     }
 }
 
-/// A summary of the older rows that a list hides: how many there are, and the time of the newest.
+/// A summary of the rows that a list hides as being of little interest, such as erased files: how many there are, and
+/// the time of the newest.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Folded {
     pub count: usize,
-    /// 0 if the summary shows no time.
+    /// The time of the newest hidden row, or 0 if no time is to be shown.
     pub newest_ms: i64,
 }
 
@@ -79,7 +80,7 @@ pub struct PrefixFold {
     /// The number of secrets in each state.
     pub states: [usize; SecretState::ALL.len()],
     pub files: FileCounts,
-    /// The time and kind of the earliest renewal that is due among these secrets.
+    /// When the first of this row's secrets is due for a new value, and whether that happens automatically or by hand.
     pub due: Option<(i64, Renewal)>,
     /// The keys of the secrets under this row that the user had marked when the rows were built.
     pub marked: Vec<String>,
@@ -107,9 +108,9 @@ pub struct List {
     /// The key and the searchable fields of each row, in order. They are cached so that each further letter of a filter
     /// does not have to build them again. Empty until a filter is typed, and incomplete if `has_more` is set.
     pub search_cache: Vec<(String, Fields)>,
-    /// The summary of the older rows, if there are any.
+    /// The summary of the rows that are hidden as being of little interest, such as erased files, if there are any.
     pub folded_rows: Option<Folded>,
-    /// Whether the user has unfolded the older rows.
+    /// Whether the user has chosen to see the rows that are hidden by default, such as erased files.
     pub shows_folded_rows: bool,
     /// The collapsible rows, by row key. In the audit log, each has the sequence numbers of the records that it hides.
     /// Other lists use only the keys.
@@ -118,7 +119,7 @@ pub struct List {
     pub open_folds: BTreeSet<String>,
     /// The collapsible rows that group a long list of secrets by name prefix, by row key.
     pub prefixes: BTreeMap<String, PrefixFold>,
-    /// The number of columns that are scrolled out of view. The first column never scrolls.
+    /// How many of the table's columns are scrolled out of view to the left. The first column never scrolls.
     pub skipped_columns: usize,
     /// The index of the selected cell, not counting the first column. Only used by lists whose cells can be selected.
     pub selected_cell: usize,

@@ -10,15 +10,15 @@ use crate::input::SecretInput;
 /// How an unlock key starts, and how a share (one part of a split key) starts. Input with any other start was probably
 /// pasted by mistake, so it is not sent.
 const PREFIXES: [&[u8]; 2] = [b"SWMKEY-", b"SWMSHARE-"];
-/// The limit for the input, in bytes. Every key or share is shorter.
+/// The most bytes that the user can enter. Every unlock key, and every share of a split one, is shorter.
 const LENGTH_MAX: usize = 512;
 
 /// The request whose response the unlock screen waits for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PendingRequest {
-    /// The console has asked for the status of the lock.
+    /// The console has asked a locked manager what it needs to be unlocked.
     Status(RequestId),
-    /// The console has sent a key or a share.
+    /// The console has sent the unlock key, or one share of a split unlock key.
     Unlock(RequestId),
 }
 
@@ -32,9 +32,9 @@ pub struct Shares {
 #[derive(Debug)]
 pub struct UnlockScreen {
     pub input: SecretInput,
-    /// The status of the lock, or `None` until the manager has reported it.
+    /// What the manager needs to be unlocked, or `None` until it has reported that.
     pub status: Option<LockStatus>,
-    /// The time of the next allowed attempt; 0 if it is allowed now.
+    /// When the manager allows the next unlock attempt, or 0 if it allows one now.
     pub retry_at_ms: i64,
     pub pending: Option<PendingRequest>,
     pub note: Option<(Level, String)>,
@@ -74,7 +74,7 @@ impl UnlockScreen {
         has_deadline_moved || has_status_changed
     }
 
-    /// Returns how many shares the manager has and needs, or `None` before it has received the first one.
+    /// Returns how many shares of a split unlock key the manager has and needs. `None` until it has received one.
     pub fn shares(&self) -> Option<Shares> {
         let status = self.status.as_ref()?;
         if status.shares_need == 0 || status.shares_have == 0 {
@@ -102,7 +102,7 @@ impl UnlockScreen {
     }
 }
 
-/// Returns the status without its remaining wait time, which differs in every report.
+/// Returns the status without the time left until the next unlock attempt, which differs in every report.
 fn without_wait_time(status: &LockStatus) -> LockStatus {
     LockStatus { wait_ms: 0, ..status.clone() }
 }

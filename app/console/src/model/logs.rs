@@ -31,9 +31,9 @@ pub struct Line {
 /// Why the console is reading the logs of tasks.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Subject {
-    /// To show them on this screen. Leaving the screen ends the stream.
+    /// The logs are read for display on this screen. Leaving the screen ends the log stream.
     Screen(ScreenId),
-    /// To show the last lines of these failed tasks, given by id, next to the tasks.
+    /// The logs are read to show the last lines next to each of these failed tasks, given by id.
     Failures(Vec<String>),
 }
 

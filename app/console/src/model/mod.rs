@@ -92,7 +92,7 @@ pub enum Access {
 #[derive(Debug)]
 pub struct LaggingView {
     pub view: ClusterView,
-    /// The time until which the console waits for the manager to catch up.
+    /// Until when the console waits for the connected manager to catch up with the newer data on the screen.
     pub until_ms: i64,
 }
 
@@ -216,16 +216,16 @@ pub struct Model {
     pub editing: Option<Editing>,
     /// The grants that the user has toggled in the matrix of services and secrets, but has not applied yet.
     pub staged: BTreeMap<GrantCell, GrantEdit>,
-    /// The output of tasks, while its screen is shown.
+    /// The log output of tasks, while the current screen shows any.
     pub logs: Option<Box<Logs>>,
     pub overlay: Option<Overlay>,
     /// The page of a change that is being prepared.
     pub operation: Option<Box<OperationPage>>,
     /// Commands that are still running although the user has closed their page.
     pub detached_jobs: Vec<operation::DetachedJob>,
-    /// The last accepted change, and its progress.
+    /// The user's latest change that the cluster has accepted, such as a rotation, and how far it has got.
     pub last_change: Option<FollowedChanges>,
-    /// The earlier changes that are still under way.
+    /// The changes that the user made before `last_change`, and that the cluster is still carrying out.
     pub earlier_changes: Vec<FollowedChanges>,
     /// Set while the connected manager is locked. The unlock screen then hides all others.
     pub lock: Option<Box<UnlockScreen>>,
@@ -317,7 +317,7 @@ impl Model {
         &self.history.current().screen
     }
 
-    /// The list that receives the keys.
+    /// The list that has the keyboard focus.
     pub fn focused_list(&self) -> ListId {
         let lists = self.screen().lists();
         lists[self.history.current().focus.min(lists.len() - 1)]
@@ -418,7 +418,7 @@ impl Model {
         has_changed
     }
 
-    /// Whether events are animated. Only the map has animations, and the user can turn them off.
+    /// Whether cluster events are animated. Only the Cluster screen has animations, and the user can turn them off.
     pub fn shows_motion(&self) -> bool {
         *self.screen() == ScreenId::Cluster && !self.options.no_motion
     }

@@ -14,7 +14,7 @@ const FRAME_MS: i64 = 100;
 pub enum Motion {
     /// The managers have stored a new version of a secret.
     Stored { secret_id: String },
-    /// A worker has confirmed a new file.
+    /// A worker has confirmed that it has delivered the secret to a task.
     Delivered { secret_id: String, node_id: String },
     /// A worker has confirmed the erasure of a task's file.
     Erased { secret_id: String, task_id: String },
@@ -64,7 +64,7 @@ impl Motions {
         }
     }
 
-    /// Starts an animation if the record reports a new delivery or a new erasure.
+    /// Starts an animation if `file_record` shows that a secret's file on a worker has just been delivered or erased.
     fn observe_file_record(&mut self, view: &ClusterView, file_record: &FileRecord, now_ms: i64) {
         let id = file_record.id();
         let previous_record = match view.file_records.get(&id) {

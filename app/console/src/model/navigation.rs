@@ -16,16 +16,16 @@ pub enum ListId {
     Attention,
     /// The secrets that workers hold, as listed on the cluster map.
     Memory,
-    /// The managers and workers on the map.
+    /// The managers and workers on the cluster map, the console's first screen.
     Machines,
-    /// The tasks of the worker that is selected on the map.
+    /// The tasks of the worker that is selected on the cluster map, the console's first screen.
     MachineTasks,
     Managers,
     Changes,
     Keys,
     /// The secrets on the Keys screen. The diagram there shows which keys encrypt the selected one.
     KeyValues,
-    /// What a thief could steal, and which secrets that would expose.
+    /// Things that could be stolen, such as a manager's disk or a backup, and the secrets that each would expose.
     Stolen,
     Certificates,
     Tokens,
@@ -36,7 +36,7 @@ pub enum ListId {
     Backups,
     Secrets,
     Configs,
-    /// The variables of all environments.
+    /// The variables, such as `API_KEY`, of all environments, such as `prod` and `dev`.
     Variables,
     Sources,
     Due,
@@ -44,7 +44,7 @@ pub enum ListId {
     LeakHolders,
     /// The stack rows in the `Services` list, each of which is the heading for its services.
     Stacks,
-    /// The nodes that have joined since the screen was opened.
+    /// The nodes that have joined the cluster since the user opened the Join screen.
     Joined,
     Versions,
     Readers,
@@ -83,9 +83,9 @@ pub enum ScreenId {
     Secret(String),
     /// The report on a leaked secret: who had this version's value, and what to do to contain the leak.
     Leak {
-        /// The name of the secret. It is not an id, because the report remains after the secret is removed.
+        /// The leaked secret's name. It is not an id, because this screen still works after the secret is removed.
         secret: String,
-        /// 0 stands for all versions of a revoked secret, or for the last version of a removed secret.
+        /// The leaked version. 0 means all versions if the secret is revoked, or its last version if it is removed.
         version: u32,
         /// Whether the screen shows the result of a revocation, instead of the report about a leak.
         is_result: bool,
@@ -93,7 +93,7 @@ pub enum ScreenId {
     Rotation(String),
     Services,
     Service(String),
-    /// The matrix of services and secrets.
+    /// The table that shows which secrets (rows) are granted to which services (columns).
     Grants,
     /// Explains for each pair of a service and a secret why the service can or cannot read it, optionally for one task.
     Why {
@@ -102,10 +102,10 @@ pub enum ScreenId {
     },
     Nodes,
     Node(String),
-    /// Shows how a machine joins, and waits for it.
+    /// Shows how to add a machine to the cluster, and lists the nodes as they join.
     Join,
     Audit(AuditView),
-    /// Health: the findings, the checks that have passed, and what is due.
+    /// The cluster's health checks: the problems found, the checks that have passed, and the renewals that are due.
     Checks,
     Alerts,
     Tasks,
@@ -131,7 +131,7 @@ impl AuditView {
     pub const ALL: [Self; 3] = [Self::People, Self::Everything, Self::Refused];
 }
 
-/// A screen that the user can open with a digit, or by its name after `:`.
+/// A screen that the user can open with a digit key, or by typing its name at the `:` prompt.
 pub struct Tab {
     pub digit: usize,
     /// The name of the tab. After `:`, it may be typed in upper or lower case, and in the singular.
@@ -143,10 +143,10 @@ pub struct Tab {
     pub noun: Option<&'static str>,
     /// The screen exists only on a cluster that meets this requirement.
     pub requirement: Requirement,
-    /// Whether the tab is shown next to the other tabs that share its digit. If not, the user reaches it only by typing
-    /// its name after `:`, or from another screen.
+    /// Whether the tab is shown next to the other tabs that have the same `digit` key. If not, the user reaches it only
+    /// by typing its name at the `:` prompt, or from another screen.
     pub is_listed: bool,
-    /// Set if the name refers to one list on the screen, and not to the screen as a whole.
+    /// Set if this tab stands for just one of the lists on `screen`, and not for the whole screen.
     pub part: Option<ListId>,
 }
 
@@ -181,7 +181,7 @@ impl Tab {
     }
 }
 
-/// The screens in the tab bar, in the order of their digits.
+/// The screens in the tab bar, which the keys 1 to 9 open.
 pub static TABS: [Tab; 9] = [
     Tab::new(1, "Cluster", ScreenId::Cluster).aliases(&["status", "pulse", "pulses"]),
     Tab::new(2, "Raft", ScreenId::Raft),
@@ -268,7 +268,7 @@ pub struct Visit {
     /// The filter that the screen was opened with. `esc` normally clears a filter before it goes back, but the user did
     /// not type this one, so `esc` goes back at once.
     pub initial_filter: String,
-    /// The index of the list that receives the keys.
+    /// Which of the screen's lists has the keyboard focus, as an index into `screen.lists()`.
     pub focus: usize,
     /// Whether the focus still has to move to the first list that has rows, as it does on a newly opened screen.
     pub needs_initial_focus: bool,

@@ -25,7 +25,7 @@ pub struct OperationPage {
     pub is_plan_outdated: bool,
     /// The description of the plan that the user reads.
     pub overview: Option<Overview>,
-    /// When `overview` last changed.
+    /// When the displayed description of the plan (`overview`) last changed.
     pub plan_shown_at_ms: i64,
     /// The background job that is computing a plan, if any. The flag is set if the form has changed since the job
     /// began, which makes its result outdated.

@@ -52,7 +52,7 @@ pub struct Suggestion {
     pub help: String,
 }
 
-/// A text page. `top` is the first visible line.
+/// Scrollable text that covers the screen, such as the help or a command's output. `top` is the first visible line.
 #[derive(Debug, Default)]
 pub struct TextPage {
     pub title: String,
@@ -128,7 +128,7 @@ impl TextPage {
 
 /// How long a revealed token or key stays on the screen.
 pub const REVEAL_MS: i64 = 30_000;
-/// Every token or key is shorter than this number of bytes.
+/// The maximum length of a token or an unlock key, in bytes.
 const LENGTH_MAX: usize = 1024;
 
 /// Returns the text if it looks like a token or an unlock key, that is, one word of printable ASCII. Otherwise returns

@@ -40,7 +40,8 @@ pub struct ScreenCache {
     pub exposure: Option<Exposure>,
     /// The id of the secret that the leak screen reports on. `None` if that secret has been removed.
     pub leaked_secret_id: Option<String>,
-    /// The problems that revoking the secret has caused for services, as listed on the leak screen.
+    /// For the report on a leaked secret: the extra steps that its revocation has made necessary, such as setting a new
+    /// value.
     pub disruptions: Vec<FollowUp>,
     pub checklist: Vec<CheckResult>,
     pub keys: KeyCache,
@@ -49,7 +50,8 @@ pub struct ScreenCache {
     pub delivery_explanations: Vec<Why>,
     /// For the Backups screen: the revoked values that a backup may still contain.
     pub revoked_values: Vec<RevokedValue>,
-    /// The log entry that the Raft screen has selected automatically. `None` once the user has chosen another one.
+    /// The index of the Raft log entry that is selected automatically, usually the newest change. `None` once the user
+    /// has selected another entry.
     pub auto_selected_log_index: Option<u64>,
 }
 
@@ -58,9 +60,9 @@ pub struct ScreenCache {
 pub struct GrantIndex {
     /// The ids of the services that are granted each secret, by the secret's id.
     pub services: BTreeMap<String, BTreeSet<String>>,
-    /// The ids of the secrets whose names share a prefix, by that prefix. It is empty while there are few secrets.
+    /// The ids of the granted secrets, grouped by a name prefix such as `shop_`. Empty while there are few secrets.
     pub groups: BTreeMap<String, Vec<String>>,
-    /// The prefix of each secret that is in a group, by the secret's id.
+    /// For each secret in `groups`, by its id: the name prefix that it is grouped under, such as `shop_`.
     pub prefixes: BTreeMap<String, String>,
     pub grant_count: usize,
     pub config_count: usize,
@@ -71,25 +73,27 @@ pub struct Environments {
     /// The names of the environments, such as `prod`. The first is the reference: a variable that it has is reported as
     /// missing in any environment that lacks it.
     pub names: Vec<String>,
-    /// For each variable, the id of its secret in each environment that has it.
+    /// Maps a variable's name (`API_KEY`) and then an environment's name (`prod`) to the id of the secret that holds
+    /// the value (`prod.API_KEY`).
     pub variables: BTreeMap<String, BTreeMap<String, String>>,
     /// The ids of the variables' secrets that have no value, because they were revoked.
     pub revoked: BTreeSet<String>,
-    /// The ids of the secrets that have the same value in another environment.
+    /// The ids of the secrets, such as `prod.API_KEY`, whose value is also used in another environment, such as `dev`.
     pub shared: BTreeSet<String>,
-    /// The number of cells that are [`Presence::Missing`].
+    /// How many combinations of a variable and an environment are [`Presence::Missing`].
     pub missing: usize,
 }
 
-/// The state of one variable in one environment.
+/// Whether a variable, such as `API_KEY`, has a value in one environment, such as `prod`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Presence {
     Set,
-    /// Another environment has the same value.
+    /// The variable is set, and has the same value in another environment.
     Shared,
-    /// The value is revoked, or the reference environment has the variable and this environment does not.
+    /// The variable's value is revoked, or it is unset here but set in the environment that all others are compared
+    /// with.
     Missing,
-    /// Neither this environment nor the reference environment has the variable.
+    /// The variable is unset both here and in the environment that all others are compared with.
     Absent,
 }
 
@@ -129,7 +133,7 @@ pub struct SourcedSecrets {
 #[derive(Debug, Default)]
 pub struct Stack {
     pub services: Vec<String>,
-    /// The ids of the first few secrets and configs. `secret_count` has the total.
+    /// The ids of the first few of the stack's secrets and configs. `secret_count` has the total.
     pub secrets: Vec<String>,
     pub secret_count: usize,
 }
@@ -137,7 +141,7 @@ pub struct Stack {
 #[derive(Clone, Copy, Debug)]
 pub struct NodeChange {
     pub at_ms: i64,
-    /// Whether the node was down (for an outage) or drained (for a drain) before this change.
+    /// Whether the node was down just before this change. For a change of its availability: whether it was drained.
     pub was_in_state: bool,
 }
 
@@ -146,7 +150,7 @@ pub struct OwnedSecrets {
     pub count: usize,
     /// How many of the team's secrets are granted to none of its services.
     pub unused_count: usize,
-    /// The names of a few of the unused secrets.
+    /// The names of a few of the team's secrets that are granted to none of its services.
     pub unused_names: Vec<String>,
 }
 
@@ -198,7 +202,7 @@ impl AuditBarInterval {
 #[derive(Clone, Copy, Debug, Default)]
 pub struct AuditCount {
     pub records: usize,
-    /// Whether any of these records is about an API call that was refused or has failed.
+    /// Whether any of the counted audit records is about an API call that was refused or has failed.
     pub has_problem: bool,
 }
 

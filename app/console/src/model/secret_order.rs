@@ -25,11 +25,11 @@ const DIGITS_MAX: usize = 20;
 
 #[derive(Debug, Default)]
 pub struct SecretOrder {
-    /// The ids of all secrets, in order.
+    /// The ids of all secrets, sorted by the secrets' names.
     pub ids: Rc<Vec<String>>,
-    /// The ids of the secrets that a worker has in memory, in order.
+    /// The ids of the secrets that any worker has in memory, sorted by the secrets' names.
     pub in_memory_ids: Rc<Vec<String>>,
-    /// One entry for each secret, in the same order as the ids.
+    /// The data for filtering, sorting and counting each secret, in the same order as `ids`.
     entries: Vec<Entry>,
 }
 
@@ -71,7 +71,7 @@ pub struct Entry {
     pub version: u32,
     /// The size of the current version, or 0 if there is none.
     pub size: u32,
-    /// The number of versions that still have a stored value, and therefore a key.
+    /// How many of the secret's versions still have a stored value. Each such value has its own encryption key.
     pub version_key_count: usize,
     pub origin: Origin,
     pub due: Option<(i64, Renewal)>,
@@ -143,12 +143,12 @@ impl SecretOrder {
         order
     }
 
-    /// Returns the id and the entry of each secret, in order.
+    /// Returns the id and the entry of each secret, sorted by name.
     pub fn iter(&self) -> impl DoubleEndedIterator<Item = (&String, &Entry)> {
         self.ids.iter().zip(&self.entries)
     }
 
-    /// The entries of all secrets, in the same order as their ids.
+    /// The entries of all secrets, sorted by name.
     pub fn entries(&self) -> &[Entry] {
         &self.entries
     }

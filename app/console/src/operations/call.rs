@@ -12,7 +12,8 @@ pub enum Call {
     ReadConfig(v1::ReadConfigRequest),
     GetJoinToken(v1::GetJoinTokenRequest),
     GetUnlockKey(v1::GetUnlockKeyRequest),
-    /// Confirms that an operator has saved the unlock key of this epoch, so that the managers may start to require it.
+    /// Confirms that an operator has saved the unlock key with this sequence number (its epoch), so that the managers
+    /// may start to require it.
     KeepUnlockKey(u32),
     /// Asks a locked manager what it needs to be unlocked.
     GetLock,

@@ -35,7 +35,7 @@ pub struct Job {
 pub enum Request {
     /// A command line without the program's name.
     Line(Vec<String>),
-    /// The edits that the user has collected in the grant matrix, to be applied in one request.
+    /// The grants that the user has added or removed in the table of services and secrets, to be sent in one request.
     Grants(Vec<GrantChange>),
     /// A service spec that the user has edited as text. It replaces the spec of the service `id`, unless someone has
     /// changed the service since version `expected`.
@@ -50,7 +50,7 @@ pub struct Operation {
     pub command: &'static Command,
     /// Whether the operation changes something, in which case a read-only session refuses it.
     pub changes: bool,
-    /// Whether the command reads the hidden field of its page.
+    /// Whether the command reads secret input, such as a value or a passphrase, from a masked field of the form.
     pub reads_input: bool,
     /// Extra lines to show below the plan, such as the diff of an edited config.
     pub details: Vec<Text>,

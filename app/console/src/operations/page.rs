@@ -19,7 +19,7 @@ use crate::input::SecretInput;
 /// it.
 #[derive(Debug, PartialEq, Eq)]
 pub enum ConsoleChange {
-    /// Applies the edits that the user has collected in the grant matrix.
+    /// Applies the grants that the user has added or removed in the table of services and secrets.
     GrantEdits,
     /// Updates a service with the text from the editor.
     Edited(EditedService),
@@ -51,7 +51,7 @@ type Compose = Box<dyn Fn(&Form, usize) -> Vec<String>>;
 /// Secret input is kept out of the command lines. The command gets it separately when it runs.
 pub struct Page {
     pub form: Form,
-    /// If set, the page makes this change instead of running its command lines.
+    /// A change that no command line can express, such as edited text. If set, it replaces the page's command lines.
     pub console_change: Option<ConsoleChange>,
     /// If `None`, the help text of the command is the title.
     title: Option<String>,
@@ -156,7 +156,7 @@ impl Page {
         Self { unedited_command_lines: Some(self.command_lines()), ..self }
     }
 
-    /// See [`Self::has_slow_plan`].
+    /// Marks the page's plan as too slow to recompute while the user types. See [`Self::has_slow_plan`].
     pub fn with_slow_plan(self) -> Self {
         Self { has_slow_plan: true, ..self }
     }
@@ -218,7 +218,7 @@ impl Page {
         self.wrong_passphrase_field().map(|(_, problem)| problem)
     }
 
-    /// The first field of the new passphrase that has to be corrected, and why.
+    /// If the new passphrase or its repetition is invalid, returns the first field to correct, and the reason.
     pub fn wrong_passphrase_field(&self) -> Option<(FieldRef<Hidden>, String)> {
         let PassphraseFields { first, repeated } = self.passphrase()?;
         let passphrase = Zeroizing::new(first.secret(&self.form).copy());

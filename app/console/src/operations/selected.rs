@@ -23,9 +23,9 @@ pub struct Selected<'a> {
     pub node: Option<&'a Node>,
     pub operator: Option<&'a Operator>,
     pub team: Option<&'a Team>,
-    /// The name of the source.
+    /// The name of the selected external source of secret values, such as a Vault server.
     pub source: Option<&'a str>,
-    /// The name of the stack.
+    /// The name of the selected stack.
     pub stack: Option<&'a str>,
     pub finding: Option<&'a ClusterFinding>,
     pub backup: Option<&'a BackupRecord>,

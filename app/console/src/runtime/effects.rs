@@ -87,7 +87,7 @@ impl EffectExecutor {
     }
 
     /// Executes a lesson's request in the background. Preparing a lesson also changes the working directory to the
-    /// lesson's files, and restoring the samples changes it back.
+    /// lesson's files, and resetting the demo (`RestoreSamples`) changes it back.
     pub fn run_lesson_request(&mut self, request_id: RequestId, request: lesson::Request) {
         let lesson_directory = match request {
             lesson::Request::Prepare { .. } => lesson::files_dir(self.client.address()),
@@ -172,7 +172,7 @@ async fn send_logs(
     forward_lines(sender, request_id, Box::pin(lines)).await
 }
 
-/// Sends the lines to the event loop in batches. It waits while the console is busy, so that lines do not pile up.
+/// Sends log lines to the event loop in batches. It waits while the console is busy, so that lines do not pile up.
 async fn forward_lines(
     sender: &mpsc::Sender<Msg>,
     request_id: RequestId,

@@ -30,8 +30,8 @@ const BACKGROUND_PAUSE: Duration = Duration::from_millis(100);
 const MESSAGES_PER_FRAME_MAX: usize = 512;
 /// If the last frame took less than this, rebuilding the rows is cheap enough to do even while responding to a key.
 const QUICK_FRAME: Duration = Duration::from_millis(10);
-/// The pause before a background frame is at least this many times as long as the last frame took. This limits the CPU
-/// time for drawing, however large the cluster is.
+/// The pause before a frame that no key press has caused is at least this many times as long as the last frame took.
+/// This limits the CPU time for drawing, however large the cluster is.
 const BACKGROUND_PAUSE_FACTOR: u32 = 8;
 
 /// Returns this machine's Unix time in milliseconds. It is for the console's own use, such as showing ages, and has no

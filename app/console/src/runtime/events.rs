@@ -37,14 +37,15 @@ pub fn to_message(event: Event) -> Option<Msg> {
 /// characters of `11;rgb:1e1e/1e1e/1e1e`, and alt-`\` or ctrl-g. These would trigger actions unless they are dropped.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum LateReply {
-    /// No reply is expected any more.
+    /// The terminal is no longer expected to reply to our query for its background color.
     #[default]
     Over,
-    /// The reply has not started yet.
+    /// The terminal has not started to reply to our query for its background color.
     Awaited,
-    /// The last key was esc, which may start the reply. A slow connection can deliver it separately from the `]`.
+    /// The last key was esc, which may be the first half of the ESC `]` that starts the terminal's reply about its
+    /// background color. A slow connection can deliver the two separately.
     AfterEsc,
-    /// The reply has started, but not ended.
+    /// The terminal's reply about its background color has started, but not ended.
     Arriving,
 }
 
@@ -87,7 +88,7 @@ impl LateReply {
     }
 }
 
-/// Whether the character can occur in a reply such as `11;rgb:1e1e/1e1e/1e1e`.
+/// Whether the character can occur in the terminal's report of its background color, such as `11;rgb:1e1e/1e1e/1e1e`.
 fn is_color_character(character: char) -> bool {
     character.is_ascii_hexdigit() || "rg;:/".contains(character)
 }

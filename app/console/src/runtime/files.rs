@@ -1,4 +1,4 @@
-//! Describes the files that the user names in a form, and completes their paths.
+//! Tells the kind and size of the files that the user names in a form, and completes their paths.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -10,8 +10,8 @@ use wardroom_view::format;
 
 use crate::effect::{PathInfo, ReadFileError};
 
-/// How much of a file is read to describe it. This is one byte more than a secret may have, so that a file that is too
-/// long can be detected.
+/// How many bytes of a file are read to tell its kind and size. This is one more than a secret may have, so that a file
+/// that is too long can be detected.
 const FILE_MAX: usize = 512_000;
 const FILE_TIMEOUT: Duration = Duration::from_secs(5);
 /// A directory with this many entries or more is not searched for completions.
@@ -56,7 +56,7 @@ async fn read_regular_file(path: &str) -> Result<Confidential, ReadFileError> {
     Ok(content)
 }
 
-/// Describes the file at a path that the user has typed, and lists the names that would complete the path.
+/// Finds out the kind and size of the file at a path that the user has typed, and lists the path's completions.
 pub async fn inspect_path(typed_path: &str, now_ms: i64) -> PathInfo {
     let (dir, prefix) = match typed_path.rfind('/') {
         Some(last_slash) => typed_path.split_at(last_slash + 1),

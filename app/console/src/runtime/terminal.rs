@@ -196,7 +196,7 @@ fn enter_full_screen() -> io::Result<()> {
 #[derive(Default)]
 pub struct EarlyInput {
     pub keys: Vec<Key>,
-    /// How much of the terminal's reply is still to come.
+    /// How much of the terminal's reply about its background color is still to come.
     pub late_reply: LateReply,
 }
 

@@ -306,7 +306,7 @@ fn scroll_to_grants(model: &mut Model, action: Action) {
     }
 }
 
-/// Selects the next or the previous service in the matrix that is granted the selected secret.
+/// In the table of services and secrets, selects the next or previous service that is granted the selected secret.
 fn select_adjacent_grant(model: &mut Model, action: Action) {
     if let Some(position) = lists::services::grants::adjacent_grant_column(model, action == Action::NextGrant) {
         model.list_mut(ListId::Matrix).select_at(position);

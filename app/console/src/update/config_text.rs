@@ -69,7 +69,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     }
 }
 
-/// Requests the newest earlier version that the managers still have.
+/// Requests the text of the displayed config's previous version, skipping versions that the managers no longer have.
 fn request_previous_version(model: &mut Model) {
     let Some(text) = &model.config_text else { return };
     let Some(config) = model.cluster.secrets.get(&text.id) else { return };

@@ -29,7 +29,7 @@ use crate::widgets::Text;
 /// The pause after each step when a lesson presses keys for the learner, so that the effect can be seen. It must be
 /// longer than `READING_MS`, or the lesson would confirm a plan too early and be refused.
 const STEP_PAUSE_MS: i64 = 700;
-/// The pause between two letters of a text that a demonstration types.
+/// The pause between two letters when a lesson types text to show the learner a solution.
 const LETTER_PAUSE_MS: i64 = 30;
 /// The heartbeat interval of a new cluster.
 const DEFAULT_HEARTBEAT_MS: u64 = 5_000;
@@ -38,8 +38,8 @@ const MANAGERS: usize = 3;
 const WORKERS: usize = 2;
 const STILL_PREPARING: &str = "this lesson is still being prepared: try again in a moment";
 
-/// At startup, opens the lesson from the command-line options, and shows the notice about a shared demo, if there are
-/// any.
+/// At startup, opens the lesson given on the command line, if any. If other people can watch this demo, also shows a
+/// notice that says so.
 pub fn open(model: &mut Model, finished_lessons: BTreeSet<String>) {
     model.finished_lessons = finished_lessons;
     if let Some(lesson) = model.options.lesson.take() {
@@ -134,7 +134,7 @@ pub fn handle_key(model: &mut Model, key: Key) -> bool {
     true
 }
 
-/// Resets a demo to its samples when F4 is pressed twice in a row. Returns false for any other key.
+/// Resets a demo to its sample secrets and services when F4 is pressed twice in a row. Returns false for any other key.
 fn handle_demo_reset_key(model: &mut Model, key: Key) -> bool {
     let is_reset_key = key.code == Code::F(4) && model.is_demo && !model.is_read_only() && model.lock.is_none();
     match model.demo_reset {
@@ -375,8 +375,8 @@ pub fn check_progress(model: &mut Model) {
     }
 }
 
-/// Starts a prepared lesson once the console's view includes its setup. For a running lesson, moves past each goal that
-/// has been reached, and ends the lesson after the last one.
+/// Starts a lesson once the console has received the changes that its setup commands made. For a running lesson, moves
+/// past each goal that has been reached, and ends the lesson after the last one.
 fn advance(model: &Model, lesson_state: &mut LessonState) {
     let fact_source = fact_source(model);
     // While a change is running, its page accepts no input. Do not show the next goal before the learner can act on it.
@@ -421,7 +421,8 @@ fn is_cluster_ready(model: &Model) -> bool {
         && workers.all(|node| node.state() == NodeState::Ready)
 }
 
-/// Presses the next key of a demonstration if it is due. Waits while a plan is computed or a change is running.
+/// While a lesson shows the learner a solution, simulates its next key press if that is due. Waits while a plan is
+/// computed or a change is running.
 pub fn tick(model: &mut Model) {
     if model.next_lesson_key_ms().is_none_or(|due_ms| due_ms > model.now_ms) {
         return;

@@ -43,7 +43,7 @@ pub fn on_locked(model: &mut Model, status: LockStatus) {
     apply_status(model, status);
 }
 
-/// Requests the status of the lock, unless another request is running.
+/// Asks the locked manager what it needs to be unlocked, unless the unlock screen already waits for a response.
 fn request_status(model: &mut Model) {
     let request_id = model.new_request_id();
     if let Some(screen) = &mut model.lock
@@ -76,7 +76,7 @@ pub fn on_connection_lost(model: &mut Model) {
     }
 }
 
-/// Wipes the typed key, so that another person at the terminal cannot find it.
+/// Wipes the unlock key from its input field, so that another person at the terminal cannot find it.
 pub fn wipe_input(model: &mut Model) {
     if let Some(screen) = &mut model.lock {
         screen.input.clear();
@@ -113,7 +113,7 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
     }
 }
 
-/// Appends a character to the typed key, or shows why it cannot be part of a key.
+/// Appends a character to the unlock key that is being typed, or shows why it cannot be part of one.
 fn type_character(screen: &mut UnlockScreen, character: char) {
     if !character.is_ascii_graphic() {
         return screen.set_note(Level::Warn, "an unlock key has only ASCII letters, digits and symbols, and no spaces");
@@ -123,7 +123,7 @@ fn type_character(screen: &mut UnlockScreen, character: char) {
     }
 }
 
-/// Replaces the typed key with the pasted text.
+/// Replaces the content of the input field for the unlock key with the pasted text.
 pub fn paste(model: &mut Model, text: Vec<u8>) {
     let Some(screen) = &mut model.lock else { return };
     screen.note = match screen.input.replace_with_unlock_key(text) {
@@ -168,7 +168,7 @@ pub fn awaits(model: &Model, request_id: RequestId) -> bool {
     matches!(screen.pending, Some(PendingRequest::Status(id) | PendingRequest::Unlock(id)) if id == request_id)
 }
 
-/// Handles the response to an unlock attempt or to a request for the status.
+/// Handles the manager's response to an unlock attempt, or to the question what it needs to be unlocked.
 pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     let Some(screen) = &mut model.lock else { return };
     let was_unlock_attempt = screen.is_sending();
@@ -195,8 +195,8 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     }
 }
 
-/// Tells the user what an accepted key or share has achieved, such as `share accepted: 2 of 3`. `status` is the lock's
-/// status after the attempt.
+/// Tells the user the result of entering a valid unlock key or a share of one, such as `share accepted: 2 of 3`.
+/// `status` is what the manager has reported after the attempt.
 fn describe_accepted_attempt(screen: &mut UnlockScreen, status: &LockStatus) {
     // A status lists the managers that are locked.
     let previously_locked = screen.status.as_ref().map(|previous| previous.managers.len()).unwrap_or_default();

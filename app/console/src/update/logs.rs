@@ -16,11 +16,11 @@ use crate::rows::selection;
 
 /// How many past lines of each task the Logs screen starts with.
 const TAIL_LINES: u32 = 500;
-/// The number of lines that are shown beside a failed task.
+/// How many of a failed task's last log lines are shown beside it.
 const FAILURE_TAIL_LINES: u32 = 4;
-/// At most this many failed tasks are shown with their last lines.
+/// The most failed tasks whose last log lines are shown at once.
 const FAILURES_MAX: usize = 4;
-/// A task that failed longer ago than this is shown without its last lines.
+/// The last log lines of a failed task are shown only for this long after its failure.
 const FAILURE_AGE_MAX_MS: i64 = 3_600_000;
 /// The number of columns by which an arrow key scrolls long lines.
 const SCROLL_COLUMNS: usize = 20;

@@ -6,8 +6,8 @@ use crate::keymap::Action;
 use crate::model::map::MachineArea;
 use crate::model::{List, ListId, Model, Rebuild, ScreenId};
 
-/// Handles the arrow keys that move between the machines and lists of the map. Returns false if the action should be
-/// handled as in any other list.
+/// Handles the arrow keys that move between the machines and lists of the Cluster screen. Returns false if the action
+/// should be handled as in any other list.
 pub fn handle_movement(model: &mut Model, action: Action) -> bool {
     if *model.screen() != ScreenId::Cluster {
         return false;
@@ -42,8 +42,8 @@ pub fn handle_movement(model: &mut Model, action: Action) -> bool {
     true
 }
 
-/// Requests a rebuild of the map's list of tasks. Call it whenever the selection may move, because the tasks depend on
-/// the selected worker, and their order depends on the selected secret.
+/// Requests a rebuild of the Cluster screen's list of tasks. Call it whenever the selection may move, because the tasks
+/// depend on the selected worker, and their order depends on the selected secret.
 pub fn refresh_machine_tasks(model: &mut Model) {
     if *model.screen() == ScreenId::Cluster && model.rebuild == Rebuild::Nothing {
         model.list_mut(ListId::MachineTasks).search_cache.clear();
@@ -55,7 +55,7 @@ fn focus(model: &mut Model, list: ListId) {
     model.history.current_mut().focus = focus_index(list);
 }
 
-/// Returns the index of a list among the lists of the map.
+/// Returns the index of `list` among the lists of the Cluster screen, or 0 if it is not one of them.
 pub fn focus_index(list: ListId) -> usize {
     ScreenId::Cluster.lists().iter().position(|id| *id == list).unwrap_or(0)
 }

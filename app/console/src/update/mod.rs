@@ -228,7 +228,8 @@ fn main_screen_of_key(model: &Model, key: Key) -> Option<usize> {
     if let Action::Tab(index) = binding.action { Some(index) } else { None }
 }
 
-/// Whether the open page or overlay has no use for digits, and nothing would be lost by closing it.
+/// Whether a digit key may close the open page or overlay and switch screens: it takes no digits as input, and nothing
+/// would be lost by closing it.
 fn can_digit_close_page(model: &Model) -> bool {
     if model.lock.is_some() {
         return false;

@@ -23,7 +23,7 @@ pub fn show(model: &mut Model, screen: ScreenId) {
     }
 }
 
-/// Shows one of the screens that the digits open. `index` is its position in `TABS`.
+/// Shows one of the main screens, which the keys 1 to 9 open. `index` is its position in `TABS`.
 pub fn show_main_screen(model: &mut Model, index: usize) {
     show(model, TABS[index].screen.clone());
 }

@@ -10,7 +10,7 @@ use crate::rows::{filtering, lists};
 /// While a filter is typed, the search stops after this many rows, which is more than any screen shows at once.
 const SEARCHED_ROWS_MAX: usize = 200;
 
-/// Performs the rebuild that has been requested, if any.
+/// Rebuilds the rows of one list or of the whole screen, if `model.rebuild` asks for that.
 pub fn rebuild_rows(model: &mut Model) {
     match std::mem::take(&mut model.rebuild) {
         Rebuild::Nothing => {}

@@ -56,7 +56,7 @@ pub fn handle_key(model: &mut Model, action: Option<Action>) {
     }
 }
 
-/// Whether the page waits for the response to this request.
+/// Whether the page that reveals a token or an unlock key is waiting for the response to this request.
 pub fn awaits(model: &Model, request_id: RequestId) -> bool {
     let Some(Overlay::Reveal(reveal)) = &model.overlay else { return false };
     matches!(reveal.stage, RevealStage::Waiting(id) if id == request_id)

@@ -107,16 +107,16 @@ fn starts_with_route(steps: &[String], route: &str) -> bool {
     steps.iter().take(route.split(' ').count()).eq(route.split(' '))
 }
 
-/// If the step is the digit of a screen, returns the list that has the focus when that screen opens.
+/// If `step`, a key in a lesson, is a digit that opens a screen, returns the list that then has the focus.
 fn first_list_of_screen(step: &str) -> Option<ListId> {
     let tab = TABS.iter().find(|tab| step.parse() == Ok(tab.digit))?;
     tab.screen.lists().first().copied()
 }
 
-/// Replaces old action letters and menu digits with the current keys.
+/// In a lesson's key sequence, replaces the letters and menu digits of earlier releases with the current keys.
 ///
-/// Their meaning depends on the focused list. We know that list only if `steps` starts with a screen's digit, and only
-/// until a key may have moved the focus. Letters after that point are left unchanged.
+/// Their meaning depends on the focused list. We know that list only if `steps` starts with a digit that opens a
+/// screen, and only until a key may have moved the focus. Letters after that point are left unchanged.
 fn translate_actions(mut steps: &[String]) -> Vec<String> {
     let mut translated = Vec::new();
     let mut focused_list = None;

@@ -22,7 +22,7 @@ const NODES: &[ListId] = &[Nodes, NodeFiles, NodeTasks];
 const MATRIX: &[ListId] = &[Matrix, MatrixSecrets];
 const EVERY_LIST: &[ListId] = &[];
 
-/// What each letter did in version 0.3, and in which lists. The first matching row is used.
+/// What each letter key did in wardroom 0.3, and in which of the console's lists. The first matching entry is used.
 const MEANINGS: &[(char, &[ListId], Action)] = &[
     ('l', WITH_LOGS, Action::Logs),
     ('l', EVERY_LIST, Action::ShowHistory),
@@ -83,7 +83,8 @@ const DRAIN: Action = Action::Change(OperationId::SetAvailability);
 const PROMOTE: Action = Action::Change(OperationId::PromoteOrDemoteNode);
 const END_SCHEDULE: Action = Action::Change(OperationId::EndBackupSchedule);
 
-/// Returns the actions that this list's menu had in earlier versions, in the order of their digits, starting with 1.
+/// Returns the actions in this list's menu in earlier releases, where the key 1 chose the first, 2 the second, and so
+/// on.
 fn numbered_entries(list: ListId) -> &'static [Action] {
     match list {
         Attention => &[Action::Change(OperationId::BackUp), Action::Checks],

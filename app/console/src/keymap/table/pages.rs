@@ -1,4 +1,4 @@
-//! Binds the keys of pages, overlays and typed lines.
+//! Defines the key bindings of everything other than lists: forms, text pages, menus and prompts.
 
 use crate::input::{Code, char_key, ctrl, key};
 use crate::rows::binding::{Action, Binding, ENTER, ESC};

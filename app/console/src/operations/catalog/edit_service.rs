@@ -61,7 +61,8 @@ pub fn operation(edited: &EditedService, view: &ClusterView) -> Result<Operation
     }))
 }
 
-/// Parses a stack file that must define only the service `before`, and returns the new spec of that service.
+/// Parses an edited stack file, and returns the service's new spec. `before` is its spec before the edit, and the file
+/// must define no other service.
 fn parse_spec(text: &[u8], before: &ServiceSpec) -> Result<ServiceSpec, EditError> {
     let mut problems = Problems::default();
     // The text belongs to no stack and no directory, so it cannot refer to variables or other files.

@@ -83,8 +83,8 @@ enum Preselection {
     /// Preselect only the service or secret of the selected row. The user must choose the other, so that one careless
     /// key press cannot grant a secret to an arbitrary service.
     SelectedRow,
-    /// Also preselect the service or secret that the selected row does not determine, preferring a pair that has no
-    /// grant yet.
+    /// Preselect both a service and a secret. Whichever the selected row does not supply is picked automatically,
+    /// preferring a pair that has no grant yet.
     ProposePair,
 }
 
@@ -220,7 +220,7 @@ impl GrantEdit {
     }
 }
 
-/// Groups the edits by service, because a request may contain each service only once.
+/// Groups the added and removed grants by service, because a request may contain each service only once.
 fn changes(edits: &BTreeMap<GrantCell, GrantEdit>) -> Vec<GrantChange> {
     let mut by_service: BTreeMap<&str, GrantChange> = BTreeMap::new();
     for (GrantCell { service_id, secret_id }, edit) in edits {
@@ -238,7 +238,7 @@ pub fn staged_page() -> Page {
     Page::from_console_change(ConsoleChange::GrantEdits, Vec::new()).titled("Change access to secrets")
 }
 
-/// Creates the operation that sends all of the user's pending edits of the grant matrix in one request.
+/// Creates the operation that sends, in one request, all grants that the user has marked for adding or removing.
 pub fn staged_operation(edits: &BTreeMap<GrantCell, GrantEdit>) -> Operation {
     Operation::from_service_request(Request::Grants(changes(edits)))
 }

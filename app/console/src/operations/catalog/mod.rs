@@ -85,7 +85,7 @@ pub enum OperationId {
     EndBackupSchedule,
     AddReceiver,
     ReplaceReceiver,
-    /// Removes the selected receiver or forwarder.
+    /// Removes the selected alert receiver, or the selected forwarder of the audit log.
     RemoveReceiver,
     EditAlertSettings,
     MuteOrUnmute,

@@ -113,7 +113,8 @@ impl PolicyFields {
     }
 }
 
-/// Builds the page that edits a secret's policy and labels. Its command contains only the settings that differ.
+/// Builds the page that edits a secret's rotation policy and labels. Its command has only the settings that the user
+/// has changed.
 pub fn page(view: &ClusterView, secret: &Secret) -> Page {
     let secret = secret.clone();
     let old_labels: Vec<String> = secret.labels.iter().map(|(key, value)| format!("{key}={value}")).collect();

@@ -62,7 +62,7 @@ pub fn old_versions_page(view: &ClusterView, secret: &Secret) -> Page {
     scope_page(view, secret, &Scope::OldVersions)
 }
 
-/// Returns the options for a choice of which versions to revoke, from the old versions to the whole secret.
+/// Returns the options for what to revoke, each with its label: all old versions, a single one, or the whole secret.
 fn scope_options(view: &ClusterView, secret: &Secret) -> Vec<(Scope, String)> {
     let usage = match view.services_granted(&secret.id).count() {
         0 => String::new(),

@@ -93,14 +93,15 @@ struct AgeFields {
     generated: FieldRef<Line>,
     /// The field to show if the value comes from an external source that stores values, such as Vault.
     stored: FieldRef<Line>,
-    /// The field to show if the source issues certificates or database accounts. It is required, because the source
-    /// needs to know how long they should be valid.
+    /// The maximum-age field that is shown if an external source issues the value, as a certificate or a database
+    /// account. It is required, because the source needs to know how long the value should be valid.
     issued: FieldRef<Line>,
     manual: FieldRef<Line>,
 }
 
 impl AgeFields {
-    /// Adds one field for the maximum age for each origin of a value. The choices in `value` decide which is visible.
+    /// Adds a maximum-age field for each way to get a secret's value, such as generating or typing it. Only the field
+    /// for the way that the user has chosen in `value` is visible.
     fn add(form: &mut Form, value: &ValueFields, view: &ClusterView) -> Self {
         let mut issuing_sources = Vec::new();
         let mut storing_sources = Vec::new();
@@ -149,8 +150,8 @@ fn existing_environment<'a>(view: &ClusterView, name: &'a str) -> Option<&'a str
     if variables.any(|variable| variable.environment == prefix) { Some(prefix) } else { None }
 }
 
-/// Builds the page for `secret create`. If `name` is a variable of an existing environment, the page proposes that
-/// environment's label and a typed value.
+/// Builds the page for `secret create`. For a name such as `prod.API_KEY`, where the environment `prod` exists, the
+/// form starts with that environment's label, and asks for a value instead of generating one.
 pub fn create_page(view: &ClusterView, name: &str) -> Page {
     let environment = existing_environment(view, name);
     let (labels, default_origin) = match environment {
@@ -208,9 +209,10 @@ fn is_replaceable(secret: &Secret) -> bool {
 /// The default for the "erase the old value" switch on the page that rotates a secret.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum EraseDefault {
-    /// The switch is on, because the operator has typed `--erase-old`.
+    /// The "erase the old value" switch starts on, because the user has typed `--erase-old`.
     On,
-    /// The switch is on only if the secret gets its values from a generator or a source.
+    /// The "erase the old value" switch starts on only if the secret's values are generated or come from an external
+    /// source.
     OnIfReplaceable,
 }
 

@@ -43,14 +43,15 @@ pub fn write_off_page(view: &ClusterView, names: &Targets<'_, str>) -> Result<Pa
     }))
 }
 
-/// Whether a service puts the secret into a Docker Swarm.
+/// Whether the secret is granted to a service that copies its secrets into a Docker Swarm.
 pub fn is_synced(view: &ClusterView, secret_id: &str) -> bool {
     let mut syncing_services = view.services.values().filter(|service| swarm::is_sync_service(service));
     syncing_services.any(|service| service.spec.as_ref().is_some_and(|spec| spec.grants_secret(secret_id)))
 }
 
-/// Whether the secret has copies whose erasure nobody will confirm, so that an operator has to write them off. A copy
-/// in a Docker Swarm does not count while a sync service can still confirm its erasure.
+/// Whether machines may still have copies of the secret whose erasure nobody will confirm, so that an operator has to
+/// dismiss them with `secret write-off`. A copy in a Docker Swarm does not count while a service that syncs secrets
+/// there can still confirm its erasure.
 pub fn needs_write_off(view: &ClusterView, secret: &Secret) -> bool {
     !hosts_with_copies(view, &secret.name, Some(secret), |copy| !is_confirmable_swarm_copy(view, copy)).is_empty()
 }

@@ -239,7 +239,7 @@ impl Form {
         visible
     }
 
-    /// Whether one of the options is chosen, and their field is among the `visible` ones.
+    /// Whether the choice field at index `field` is among the `visible` fields, and is set to one of `options`.
     fn is_any_chosen(&self, OptionsRef { field, options }: &OptionsRef, visible: &[usize]) -> bool {
         let Input::Choice { chosen, .. } = &self.fields[*field].input else { return false };
         visible.contains(field) && options.contains(chosen)

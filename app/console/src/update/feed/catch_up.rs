@@ -11,7 +11,8 @@ use crate::model::{LaggingView, Level, Link, Model};
 /// How long we wait for a manager to catch up with the data on the screen. We cannot wait forever, because after a
 /// restore from a backup, that data no longer exists in the cluster.
 const TIMEOUT_MS: i64 = 3000;
-/// A value for `until_ms` that means that the timeout has not started. It starts with the manager's next message.
+/// The deadline for a lagging manager to catch up, while the countdown has not started. The manager's next message
+/// starts it.
 const NO_DEADLINE: i64 = i64::MAX;
 
 /// Applies a cluster event to the view on the screen. While the connected manager is behind that view, the event goes
@@ -56,7 +57,7 @@ fn is_older_snapshot(visible_view: &ClusterView, message: &WatchMessage) -> bool
     is_same_cluster && message.index < visible_view.index
 }
 
-/// Marks the view on the screen as out of date, because the connected manager is still catching up.
+/// Marks the data on the screen as out of date, because the connected manager has only older data and cannot update it.
 fn mark_stale(model: &mut Model) {
     let Some(lagging) = &model.lagging else { return };
     let since_ms = match model.link {
@@ -69,7 +70,7 @@ fn mark_stale(model: &mut Model) {
     };
 }
 
-/// Ends the wait for the connected manager: the view that we have built from its events replaces the one on the screen.
+/// Stops waiting for the connected manager to catch up with the data on the screen, and shows that manager's data.
 fn show_lagging_view(model: &mut Model) {
     if let Some(lagging) = model.lagging.take() {
         model.replace_view(lagging.view);
@@ -84,7 +85,7 @@ pub fn on_connection_lost(model: &mut Model) {
     }
 }
 
-/// Shows the manager's older view, with a warning, if the manager has not caught up in time.
+/// If the connected manager's data is still older than the screen's after the timeout, shows it anyway, with a warning.
 pub fn accept_older_view(model: &mut Model) {
     let has_timed_out = model.lagging.as_ref().is_some_and(|lagging| model.now_ms >= lagging.until_ms);
     if !has_timed_out {

@@ -94,7 +94,8 @@ fn affects_only_audit_log(change: &Change) -> bool {
     }
 }
 
-/// Marks the data on the screen as up to date, unless none has arrived yet or the connected manager is behind it.
+/// Marks the data on the screen as up to date, unless none has arrived yet or the connected manager has only older
+/// data.
 fn mark_live(model: &mut Model) {
     let has_data = model.cluster.index > 0;
     if !has_data || model.lagging.is_some() {

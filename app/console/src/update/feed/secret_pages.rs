@@ -43,7 +43,7 @@ pub fn update_loading(model: &mut Model, message: &WatchMessage) {
     }
 }
 
-/// Requests the next page, if some secrets are not loaded yet. The response to any earlier request will be ignored.
+/// Requests the next page of secrets, if some are not loaded yet. The response to any earlier request will be ignored.
 pub fn request_next_page(model: &mut Model) {
     let Some(loading) = &model.unread_secrets else { return };
     let after = loading.after.clone();

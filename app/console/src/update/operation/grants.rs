@@ -32,8 +32,8 @@ fn default_grant(model: &Model, pair: &GrantCell) -> Grant {
     }
 }
 
-/// Toggles the selected cell of the grant matrix: stages the addition or removal of its grant, or takes back an edit
-/// that is already staged there.
+/// Marks the selected secret to be granted to the selected service, or to be taken from it if it is granted already. If
+/// the pair is marked already, removes the mark. Nothing is sent to the cluster yet.
 pub fn toggle(model: &mut Model) {
     let Some(pair) = selected_pair(model) else { return };
     let was_staged = model.staged.remove(&pair).is_some();
@@ -42,15 +42,15 @@ pub fn toggle(model: &mut Model) {
     }
 }
 
-/// Stages an edit that removes this grant if the cluster has it, and that adds it otherwise.
+/// Marks this grant to be removed if the cluster has it, and to be added otherwise. Nothing is sent to the cluster yet.
 fn stage_opposite(model: &mut Model, pair: GrantCell) {
     let edit = if is_granted(model, &pair) { GrantEdit::Remove } else { GrantEdit::Add(default_grant(model, &pair)) };
     model.staged.insert(pair, edit);
 }
 
-/// Toggles the selected cell of the grant matrix, and does the same for the other listed services. If the selected
-/// service lacks the secret, this affects all that lack it. If it has the secret, this affects all that have it. If
-/// the selected cell already has a staged edit, the edits of those cells are taken back instead.
+/// Marks the selected secret to be granted to all listed services that lack it, if the selected service lacks it.
+/// Otherwise marks it to be taken from all that have it. If the selected service already has such a mark, removes the
+/// marks of those services instead.
 pub fn toggle_column(model: &mut Model) {
     let Some(selected) = selected_pair(model) else { return };
     let Some(services) = model.list(ListId::Matrix) else { return };
@@ -69,14 +69,14 @@ pub fn toggle_column(model: &mut Model) {
     }
 }
 
-/// Removes the staged change of the selected cell.
+/// Discards the user's unsent addition or removal of the grant between the selected service and secret.
 pub fn undo(model: &mut Model) {
     if let Some(pair) = selected_pair(model) {
         model.staged.remove(&pair);
     }
 }
 
-/// Opens the page that sends all staged changes as one change.
+/// Opens the page that sends all grants that the user has marked for adding or removing, as one change.
 pub fn open_plan(model: &mut Model) {
     if model.staged.is_empty() {
         return model.show_message(Level::Info, "nothing is marked yet: space adds or removes a grant");

@@ -22,8 +22,8 @@ pub fn rotation_page(operation: &Operation) -> Option<Page> {
     Some(Page::from_line(["operator", "exposure", "--rotate", name].map(str::to_owned).to_vec()))
 }
 
-/// For `operator exposure --rotate`, returns a plan that lists the secrets to rotate by hand. Returns `None` for any
-/// other operation, or if there are no such secrets.
+/// For `operator exposure --rotate`, returns a plan that lists the secrets whose values the operator could read, for
+/// the user to rotate by hand. Returns `None` for any other operation, or if there are no such secrets.
 ///
 /// The command itself makes no plan if it cannot rotate any of the values, so the page would have nothing to show.
 pub fn manual_plan(operation: &Operation, view: &ClusterView, now_ms: i64) -> Option<Plan> {

@@ -223,8 +223,8 @@ fn close(model: &mut Model) {
     }
 }
 
-/// Pastes text into the form. The confirmation field refuses pastes, because the user is meant to type that name
-/// deliberately.
+/// Pastes text into the form. The field in which the user confirms a change by typing the object's name refuses pastes,
+/// because that name is meant to be typed deliberately.
 pub fn paste(model: &mut Model, text: &str) {
     let Some(state) = &mut model.operation else { return };
     if state.running_job.is_some() {

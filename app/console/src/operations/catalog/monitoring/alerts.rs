@@ -1,4 +1,4 @@
-//! Builds the pages that add, edit and remove alert receivers, mute findings, and change the alert settings.
+//! Builds the pages that add, edit and remove alert receivers, mute detected problems, and change the alert settings.
 
 use wardroom_api::v1::{Receiver, ReceiverKind};
 use wardroom_api::{ClusterView, Labeled, receiver};
@@ -140,7 +140,7 @@ pub fn mute_page(name: &str) -> Page {
     page.titled(format!("Mute {name}"))
 }
 
-/// Builds the page for the alert settings. `Hours` and `Networks` say when and from where operators are expected.
+/// Builds the page for the alert settings. An operator who acts outside its `Hours` or `Networks` causes an alert.
 pub fn settings_page(view: &ClusterView) -> Page {
     let settings = view.monitoring.clone().unwrap_or_default();
     let mut form = Form::default();
