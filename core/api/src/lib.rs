@@ -59,9 +59,9 @@ pub use wardroom_records::swarm::{LostSwarmNode, StuckRollback};
 pub use wardroom_records::task::TaskActivity;
 pub use wardroom_text::{patterns, plural};
 
-/// The name prefix of a secret that stores the credentials for a source.
+/// The name prefix of a secret that stores the credentials for an external source of values, such as Vault.
 pub const SOURCE: &str = "source/";
-/// The name prefix of a secret that stores a config.
+/// Docker-style configs (files that are not sensitive) are stored as secrets whose names have this prefix.
 pub const CONFIG: &str = "config/";
 /// The first state format in which a cluster has [`v1::Monitoring`] and [`v1::Teams`].
 pub const MONITORING_FORMAT: u32 = 6;

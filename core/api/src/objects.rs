@@ -160,7 +160,8 @@ impl Secret {
     }
 
     /// Returns all versions that have the same value as `version`, including itself, oldest first. Values that differ
-    /// only in what `--trim` removes count as the same, because a leak of one exposes the others.
+    /// only in what `--trim` removes, such as a final newline, count as the same, because a leak of one exposes the
+    /// others.
     pub fn versions_with_value_of(&self, version: &Version) -> impl DoubleEndedIterator<Item = &Version> {
         let oldest_number = version.first_with_trimmed_value();
         self.versions.iter().filter(move |other| other.first_with_trimmed_value() == oldest_number)
@@ -174,7 +175,8 @@ impl Version {
         if repeats_earlier_value { self.same_as } else { self.number }
     }
 
-    /// Returns the number of the oldest version with the same value, ignoring what `--trim` removes.
+    /// Returns the number of the oldest version with the same value, ignoring what `--trim` removes, such as a final
+    /// newline.
     fn first_with_trimmed_value(&self) -> u32 {
         let matches_earlier_when_trimmed = self.same_trimmed_as != 0;
         if matches_earlier_when_trimmed { self.same_trimmed_as } else { self.first_with_value() }

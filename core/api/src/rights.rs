@@ -38,15 +38,17 @@ pub enum Callers {
 /// each request are checked.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TeamRule {
-    /// The request is not checked. The method itself omits from its answer whatever the member may not see.
+    /// A team member may make any request. The method itself omits from its answer whatever the member may not see.
     AnyRequest,
     /// The team must own the existing secrets or configs that the request names.
     OwnSecrets,
     /// The team must own the existing services that the request names.
     OwnServices,
-    /// The names and paths in the request, which may be new, must match the team's patterns.
+    /// The object names and the external stores' paths in the request must match the name patterns, such as `shop_*`,
+    /// that define what the caller's team owns. The objects need not exist yet.
     OwnNames,
-    /// The team must own the config, or an admin must have granted it to one of the team's services.
+    /// The caller's team must own the config that the request names, or an admin must have granted that config to one
+    /// of the team's services.
     OwnOrShared,
 }
 

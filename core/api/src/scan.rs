@@ -247,7 +247,7 @@ fn split_settings<'t>(default_name: &'t str, line: &'t str) -> Vec<(&'t str, &'t
     trimmed_parts.map(|part| parse_setting(part).unwrap_or((default_name, part))).collect()
 }
 
-/// Returns whether the text begins with a setting whose name does not contain the separator.
+/// Returns whether the text begins with `name=value` or `name: value`, and that name does not contain `separator`.
 fn starts_with_setting(text: &str, separator: char) -> bool {
     // Look only at the start. Reading to the end of a long line once for each of its words would take minutes.
     const LOOKAHEAD_BYTES: usize = 128;

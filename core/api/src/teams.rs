@@ -57,7 +57,8 @@ pub fn owns_path(patterns: &[String], from: &str) -> bool {
     paths.split(',').all(|path| matches_path_pattern(patterns, &format!("{source}:{path}")))
 }
 
-/// Returns whether one of the patterns for paths matches `SOURCE:PATH`, which must be in lower case.
+/// Returns whether a team's `patterns` include one for external stores, such as `vault:kv/shop/*`, that matches
+/// `source_and_path`. That text has the form `SOURCE:PATH`, and must be in lower case.
 fn matches_path_pattern(patterns: &[String], source_and_path: &str) -> bool {
     patterns.iter().any(|pattern| is_path_pattern(pattern) && glob(&pattern.to_lowercase(), source_and_path))
 }

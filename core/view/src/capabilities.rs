@@ -20,9 +20,9 @@ pub struct Capabilities {
     pub backend: Backend,
     /// The name of the software on the nodes, as it is written in a sentence.
     pub server_name: &'static str,
-    /// The command that joins a node to the cluster and unlocks a manager.
+    /// The program that users run to join a node to the cluster or to unlock a manager: `wardroom` or `docker`.
     pub cli_name: &'static str,
-    /// Workers confirm each delivered file with a receipt. Otherwise, only the tasks that run with it are known.
+    /// Workers confirm each secret file that they deliver. Otherwise, we only know which tasks were started with it.
     pub verifies_deliveries: bool,
     /// Workers erase files and confirm it. Otherwise, a file is gone only once its container has stopped.
     pub confirms_erasures: bool,
@@ -59,7 +59,7 @@ pub struct Capabilities {
     pub tracks_join_tokens: bool,
     /// Access is given to named operators and teams, and their refused calls are recorded.
     pub has_operators: bool,
-    /// The leader keeps findings, sends alerts, and knows how far the audit log has been forwarded.
+    /// The leader records the cluster's problems, sends alerts, and knows how far the audit log has been forwarded.
     pub has_monitoring: bool,
     /// The cluster can create and verify backups.
     pub has_backups: bool,

@@ -57,7 +57,7 @@ pub fn pending_withdrawals_of_version(view: &ClusterView, secret_id: &str, versi
     credentials
 }
 
-/// The credentials of removed secrets. The cluster keeps them until their withdrawal has finished.
+/// The database accounts and keys of removed secrets. The cluster lists them until it has finished disabling them.
 pub fn of_removed_secrets(view: &ClusterView) -> impl Iterator<Item = &Credential> {
     match &view.cluster {
         Some(cluster) => cluster.removed_credentials.iter(),
@@ -93,7 +93,8 @@ pub fn is_reused_by_current_version(credential: &Credential) -> bool {
     credential.failure.is_none() && credential.uses.iter().any(|usage| usage.end() == CredentialUseEnd::NextRotation)
 }
 
-/// Describes the state of an open credential, such as `the account app_1 of db v1 can still log in`.
+/// Describes an old database account or key that wardroom has not finished disabling, such as
+/// `the account app_1 of db v1 can still log in`.
 pub fn summary(credential: &Credential) -> String {
     let version = format!("{} v{}", credential.secret_name, credential.version);
     if is_key(credential) {
@@ -104,7 +105,7 @@ pub fn summary(credential: &Credential) -> String {
     format!("the {noun} {} of {version} {state}", credential.accounts.join(" and "))
 }
 
-/// Explains why the next step of the withdrawal has not been done.
+/// Explains what holds up disabling an old database account or key, such as a program that uses it, or an error.
 pub fn delay_reason(credential: &Credential) -> String {
     let mut reasons: Vec<String> = credential.uses.iter().map(|usage| usage.text.clone()).collect();
     match &credential.failure {
@@ -116,7 +117,7 @@ pub fn delay_reason(credential: &Credential) -> String {
     reasons.join("; ")
 }
 
-/// Describes the state of an open credential, followed by the reason why its withdrawal has not continued.
+/// Describes an old database account or key that wardroom has not finished disabling, followed by what holds that up.
 pub fn describe_problem(credential: &Credential) -> String {
     format!("{}: {}", summary(credential), delay_reason(credential))
 }
@@ -130,10 +131,10 @@ pub fn manual_sql(credential: &Credential) -> &str {
     }
 }
 
-/// The command that lets the withdrawal of an old account or key continue. If something still uses the credential, this
-/// is the command that the leader suggests for ending the first such use. If a step has failed, the command retries it.
-/// Otherwise the result is empty. The command withdraws a credential that is in use only if wardroom cannot restart the
-/// programs that use it.
+/// The command that lets wardroom go on disabling an old database account or key. If something still uses it, this is
+/// the leader's suggestion for ending the first such use. If an attempt to disable it has failed, the command retries
+/// that. Otherwise the result is empty. The command disables a credential that is in use only if wardroom cannot
+/// restart the programs that use it.
 pub fn fix_command(credential: &Credential) -> String {
     if let Some(usage) = credential.uses.first() {
         return usage.command.clone();
@@ -151,8 +152,8 @@ pub fn fix_command(credential: &Credential) -> String {
     }
 }
 
-/// Tells the user how the withdrawal continues and what they can do. The text is appended to an error message that
-/// names the use or the failure which holds it up.
+/// Tells the user when wardroom will go on disabling an old database account or key, and what they can do. The text is
+/// appended to an error message that gives the cause of the delay.
 pub fn next_steps(credential: &Credential) -> String {
     if let Some(usage) = credential.uses.first() {
         return format!("wardroom continues once that has ended; next step: `{}`", usage.command);

@@ -11,7 +11,7 @@ use crate::{Capabilities, format, members, secrets, time};
 /// The maximum number of secrets in the calendar of due dates. The limit applies separately to secrets that are renewed
 /// by hand and to those that are renewed automatically.
 const MAX_LISTED_SECRETS: usize = 200;
-/// An item that a person must renew causes a warning this long before it is due.
+/// How long before its expiry we warn about something that a person must renew, such as an operator's certificate.
 pub const WARNING_PERIOD_MS: i64 = 14 * time::DAY_MS;
 
 /// An item of the calendar: something that expires or is renewed at a known time.
@@ -33,7 +33,7 @@ pub struct DueItem {
     pub operator_id: Option<String>,
 }
 
-/// How an item of the calendar is renewed.
+/// How something that comes due, such as a secret's value or a certificate, is renewed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Renewal {
     Manual,
@@ -122,15 +122,15 @@ pub fn calendar_with_dates<'a>(view: &ClusterView, dates: impl Iterator<Item = S
     calendar
 }
 
-/// A candidate for the calendar. Building a `DueItem` is costly, so we first use this small type to select the secrets
-/// that are due soonest.
+/// A secret with the time at which it expires or must be rotated. Building a `DueItem` is costly, so we first use this
+/// small type to select the secrets that are due soonest.
 struct DatedSecret<'a> {
     id: &'a String,
     at_ms: i64,
     renewal: Renewal,
 }
 
-/// Adds the secrets that are due first to the calendar, and counts the others.
+/// Adds the secrets that must be renewed soonest to the calendar of due dates, and only counts the others.
 fn add_secrets<'a>(view: &ClusterView, dates: impl Iterator<Item = SecretDate<'a>>, calendar: &mut Calendar) {
     let mut manual = Vec::new();
     let mut automatic = Vec::new();

@@ -51,13 +51,13 @@ pub fn blocking_node<'a>(view: &'a ClusterView, rotation: &Rotation) -> Option<&
         .find(|node| members::is_down(node))
 }
 
-/// The tasks of a rotation as the leader counts them, summed over all services.
+/// How many tasks a secret's rotation affects and how far they are, as the leader reports it, summed over all services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaskCounts {
     pub tasks: u64,
     /// The number of tasks for which the delivery of the new version is verified.
     pub verified: u64,
-    /// The number of tasks that have also stayed healthy with the new version.
+    /// The number of tasks that have received the new version and then stayed healthy with it.
     pub settled: u64,
 }
 
@@ -71,7 +71,8 @@ pub fn task_counts(rotation: &Rotation) -> TaskCounts {
     counts
 }
 
-/// The progress of a rotation as it is shown to users. The total stays the same while tasks are being replaced.
+/// How many tasks a secret's rotation is done with, as shown to users. The total, `tasks`, stays the same while tasks
+/// are being replaced.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Progress {
     /// The number of tasks that the rotation has finished with.

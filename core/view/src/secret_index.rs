@@ -18,7 +18,7 @@ use crate::{credentials, grants, old_values, rotations};
 pub struct FileCounts {
     /// The number of files whose delivery is verified.
     pub verified: usize,
-    /// The number of files that are neither verified nor due for erasure.
+    /// The number of secret files whose delivery to a task is not verified, other than those that should be erased.
     pub waiting: usize,
     /// The number of files that should be erased, but whose erasure is not confirmed yet.
     pub erasure_pending: usize,
@@ -97,11 +97,11 @@ enum Operation {
 /// An index of the states of all secrets, and of the files that workers have.
 #[derive(Debug, Default)]
 pub struct SecretIndex {
-    /// The entry of each secret that other objects refer to, by secret id.
+    /// What services, rotations and file records say about each secret, by secret id.
     entries: BTreeMap<String, SecretEntry>,
-    /// The files of all secrets, by node id.
+    /// The number of secret files on each node, by node id.
     files_by_node: BTreeMap<String, FileCounts>,
-    /// The files of all secrets on all nodes.
+    /// The number of secret files in the whole cluster.
     pub total_files: FileCounts,
     /// The ids of the secrets in each state.
     by_state: BTreeMap<SecretState, BTreeSet<String>>,
@@ -111,11 +111,11 @@ pub struct SecretIndex {
     pub(crate) with_old_value: BTreeSet<String>,
     /// The ids of the secrets whose scheduled rotation failed to start.
     pub(crate) with_schedule_error: BTreeSet<String>,
-    /// The ids of the secrets that have an old credential whose withdrawal has not finished.
+    /// The ids of the secrets with an old database account or key that wardroom has not finished disabling.
     pub(crate) with_pending_withdrawal: BTreeSet<String>,
     /// When the current value of each secret expires, by secret id.
     expiry_by_secret: BTreeMap<String, i64>,
-    /// The same expiry times with their secret ids, ordered by time.
+    /// The contents of `expiry_by_secret` as pairs of an expiry time and a secret id, so that the earliest is first.
     expiries: BTreeSet<(i64, String)>,
     /// Pairs of a time and a secret id. At that time the secret's state must be recomputed although no update has
     /// arrived, for example because the secret becomes too old.
@@ -325,8 +325,8 @@ impl SecretIndex {
         changed_secrets
     }
 
-    /// Adds the secret to the set for its state and to the other sets that apply to it, and sets timers for the times
-    /// at which its state will change by itself.
+    /// Indexes the secret by its state and its expiry time, and notes whether its schedule has failed or an old
+    /// credential must still be disabled. Sets timers for the times at which its state will change by itself.
     fn add_to_state_sets(&mut self, secret: &Secret, now_ms: i64) {
         let id = &secret.id;
         let state = self.state(secret, now_ms);

@@ -120,7 +120,7 @@ pub fn describe_next_value(secret: &Secret, now_ms: i64) -> Option<String> {
 }
 
 /// The version to which a rollback returns by default: the newest superseded version whose value differs from the
-/// current one and has not been withdrawn.
+/// current one, and was not revoked or destroyed under a later version number.
 pub fn rollback_target(secret: &Secret) -> Option<&Version> {
     let current_value = secret.current_version().map(Version::first_with_value);
     secret
@@ -235,7 +235,7 @@ pub fn file_records_of_task<'a>(view: &'a ClusterView, task: &Task) -> impl Iter
     with_key_prefix(&view.file_records, format!("{}/{}/", task.node_id, task.id))
 }
 
-/// The records of the values that the task's templates contain or once contained.
+/// One record for each secret value that is or was inserted into one of the task's template files.
 pub fn insertions_of_task<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
     with_key_prefix(&view.insertions, format!("{}/{}/", task.node_id, task.id))
 }

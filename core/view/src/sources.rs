@@ -1,4 +1,5 @@
-//! Describes an external source of values: the labels on its credentials, and the results of the managers' checks.
+//! Describes an external source of secret values, such as Vault: its kind and address, and whether the managers can
+//! reach it.
 
 use wardroom_api::v1::schedule::Source as Schedule;
 use wardroom_api::v1::{Follow, Secret, SourceCheck, SourceStatus};
@@ -118,7 +119,7 @@ impl<'a> Source<'a> {
         Some(wardroom_api::cause_at_source(error).unwrap_or(error))
     }
 
-    /// The time of the first failed check since the last successful one, or `None` if the last check succeeded.
+    /// When the current run of failed attempts to reach this source began, or `None` if the last attempt succeeded.
     pub fn failing_since_ms(&self) -> Option<i64> {
         let recent_failures = self.checks.iter().rev().take_while(|check| !check.error.is_empty());
         recent_failures.last().map(|check| check.at_ms)

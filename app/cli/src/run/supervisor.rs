@@ -43,22 +43,22 @@ pub struct Supervisor<'a> {
 enum NextStep {
     /// End the run with this status.
     Exit(Termination),
-    /// Start the program again, because there are newer files.
+    /// Start the program again, because its secret files have changed.
     Restart,
-    /// Wait for a rollback, because the program has failed with new files.
+    /// Wait for the secret's rotation to be rolled back, because the program has failed with the new value.
     AwaitRollback(Termination),
 }
 
-/// A program that could not be started with new files, or that has failed soon afterwards.
+/// Describes a program that could not be started after its secrets changed, or that failed soon afterwards.
 struct Failure {
     reason: String,
     /// What `Supervisor::run` returns if the rotation is not rolled back.
     result: Result<Termination, Report>,
 }
 
-/// How the wait for a rollback has ended.
+/// The outcome of waiting for the previous secret values to be restored, after the program has failed with new ones.
 enum Rollback {
-    /// The files have changed again, so the program can be restarted.
+    /// The secret files have changed again, presumably back to the previous values, so the program can be restarted.
     Arrived,
     /// A rollback is impossible, or has not arrived in time.
     Unavailable,

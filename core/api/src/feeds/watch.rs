@@ -42,7 +42,7 @@ type Opening = Pin<Box<dyn Future<Output = Result<Streaming<WatchMessage>, CallE
 enum Stage {
     Idle,
     Opening(Opening),
-    /// We have received a summary of the secrets, and are opening a new stream for the changes that follow it.
+    /// We have received a snapshot that leaves out most secrets, and are opening a new stream for the changes after it.
     ReopeningAfterSummary(Opening),
     Open(Box<Streaming<WatchMessage>>),
     Waiting(Pin<Box<Sleep>>),

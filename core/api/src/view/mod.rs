@@ -37,16 +37,19 @@ pub struct ClusterView {
     pub rotations: Grouped<Rotation>,
     /// One record for each delivered file, grouped by secret. The id is `node/task/secret/version/target`.
     pub file_records: Grouped<FileRecord>,
-    /// The records of copies whose erasure no worker will confirm. They are not included in `file_records`.
+    /// The records of secret values that are outside a worker's control, such as in rendered files, in a Docker Swarm
+    /// or on a removed node, so that no worker will confirm their erasure. They are not included in `file_records`.
     pub unconfirmed_copies: Grouped<FileRecord>,
     /// The records of secret values that templates have inserted into their files. They are not included in
     /// `file_records`.
     pub insertions: Grouped<FileRecord>,
     pub audit: BTreeMap<u64, AuditRecord>,
     pub operators: BTreeMap<String, Operator>,
-    /// `None` on a Docker Swarm, and until all managers support format 6.
+    /// The recorded problems, alert settings and backups. `None` on a Docker Swarm, and until all managers support
+    /// version 6 of the state format.
     pub monitoring: Option<Monitoring>,
-    /// `None` on a Docker Swarm, and until all managers support format 6.
+    /// The teams and the history of who could read which secrets. `None` on a Docker Swarm, and until all managers
+    /// support version 6 of the state format.
     pub teams: Option<Teams>,
     /// The user who is watching. `None` in a view that was built from lists, on a Docker Swarm, and with managers of
     /// earlier releases.
@@ -228,12 +231,13 @@ impl ClusterView {
         self.services.values().find(|service| service.spec.as_ref().is_some_and(|spec| spec.name == name))
     }
 
-    /// Returns the number of secrets, including those that a summary omits.
+    /// Returns the number of secrets in the cluster. This includes any that the manager left out of this view to save
+    /// time.
     pub fn secret_count(&self) -> usize {
         self.secrets.len() + saturating_usize(self.left_out.all)
     }
 
-    /// Returns the number of secrets that have a current version, including those that a summary omits.
+    /// Returns the number of secrets that have a current version, including any that the manager left out of this view.
     pub fn current_secret_count(&self) -> usize {
         let in_view = self.secrets.values().filter(|secret| secret.current != 0).count();
         in_view + saturating_usize(self.left_out.current)

@@ -1,4 +1,5 @@
-//! Reports expiring certificates, unfinished root rotations, risky join tokens, and problems with the managers' keys.
+//! Reports expiring certificates, unfinished replacements of the root CA, risky join tokens, and problems with the
+//! managers' encryption keys.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Cluster, Node, Operator, Role};

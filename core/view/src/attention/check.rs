@@ -17,7 +17,7 @@ enum Scope {
     SyncsSwarm,
     /// A Docker Swarm, or a wardroom cluster that syncs secrets into one.
     IsOrSyncsSwarm,
-    /// A wardroom cluster whose leader records findings.
+    /// A wardroom cluster whose leader keeps a list of the current problems, from which it sends alerts.
     Monitored,
     /// Applies to the same clusters as `Monitored`, but clients cannot run the check, because it needs secret values or
     /// audit records. The leader runs it, and clients show the findings that the leader has recorded.

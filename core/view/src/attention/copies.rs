@@ -10,7 +10,8 @@ use crate::copies::{self, Copies};
 use crate::secrets::ALL_VERSIONS;
 use crate::{format, secrets, time};
 
-/// The number of secrets with unconfirmed copies that are reported one by one. All further secrets share one finding.
+/// At most this many secrets get a finding of their own because nothing can confirm that they were erased from some
+/// machine. All further such secrets share one finding.
 const MAX_SEPARATE_FINDINGS: usize = 3;
 
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
@@ -57,7 +58,8 @@ fn report_old_templates(view: &ClusterView, findings: &mut Findings) {
     }
 }
 
-/// Reports the secrets that have unconfirmed copies: the first few one by one, and the others in a single finding.
+/// Reports the secrets with a value that should be gone from a machine, if nothing can confirm its erasure there. The
+/// first few secrets get one finding each, and the others share one.
 fn report_unconfirmed_copies(view: &ClusterView, findings: &mut Findings) {
     let mut copies_by_secret: BTreeMap<(&str, &str), Vec<&FileRecord>> = BTreeMap::new();
     for copy in view.unconfirmed_copies.values().filter(|copy| is_unwanted_and_unconfirmable(view, copy)) {

@@ -11,8 +11,8 @@ use crate::{credentials, rotations};
 /// leader to disable the old account or key. Until it has passed, a working old credential is only a notice.
 const WITHDRAWAL_GRACE_MS: i64 = 30_000;
 
-/// Reports the old accounts and keys whose withdrawal has not finished, first for existing and then for removed
-/// secrets. If no command can advance a withdrawal, the finding suggests the one that shows its progress.
+/// Reports the old database accounts and keys that wardroom has not finished disabling, first for existing and then for
+/// removed secrets. Each finding suggests a command that gets this moving again, or else one that shows the progress.
 pub(super) fn add_findings(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64, findings: &mut Findings) {
     for secret in secret_index.with_pending_withdrawal.iter().filter_map(|id| view.secrets.get(id)) {
         let pending = credentials::pending_withdrawals(secret);

@@ -8,7 +8,8 @@ use wardroom_api::v1::{FileRecord, Service, ServiceSpec, Task, TaskState};
 use super::{About, Check, Findings, Severity};
 use crate::{format, reads, rotations, secrets};
 
-/// A program gets at least this long to read a new value, because many programs poll their files.
+/// After a rotation, we wait at least this long before reporting a program that has not read the new value, because
+/// many programs poll their files.
 const MIN_TIME_TO_REREAD_MS: i64 = 60_000;
 
 /// Why a program should no longer have the value that it has read.

@@ -7,8 +7,8 @@ use wardroom_api::v1::{Ability, Availability};
 use super::{About, Check, Findings, Severity};
 use crate::format;
 
-/// Reports each ability that a node lacks. It is a failure if the node cannot provide secret files at all, and a
-/// warning if only some kinds of tasks are affected.
+/// Reports each startup self-test that a node has failed, such as running processes. That is a failure if the node
+/// cannot provide secret files, and a warning if only some kinds of tasks are affected.
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     // A drained node runs no tasks, so it does not matter which permissions it lacks.
     let nodes = view.nodes.values().filter(|node| !node.has_left() && node.availability() != Availability::Drain);

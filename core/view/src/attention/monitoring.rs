@@ -1,5 +1,5 @@
-//! Reports missing backups and failing alert receivers. Also adds what the leader has recorded: the findings that only
-//! the leader can detect, and the start time and the mute of every finding.
+//! Reports missing backups, failing alert receivers, and the problems that only the leader can detect. Also marks every
+//! finding with when the leader first saw it, and with whether a user has muted it.
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, BackupSchedule, Monitoring, Mute};
@@ -111,7 +111,7 @@ fn mute_covers(mute: &Mute, finding_name: &str) -> bool {
     finding_name.strip_prefix(&mute.name).is_some_and(|suffix| suffix.is_empty() || suffix.starts_with('/'))
 }
 
-/// Copies the start time and the mute of each finding from the leader's records.
+/// Sets on each finding when the leader first saw it, and the mute with which a user has silenced it, if any.
 pub(super) fn set_start_times_and_mutes(monitoring: &Monitoring, now_ms: i64, findings: &mut [ClusterFinding]) {
     for finding in findings {
         finding.since_ms = match monitoring.findings.binary_search_by(|recorded| recorded.name.cmp(&finding.name)) {

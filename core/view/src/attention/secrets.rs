@@ -1,5 +1,5 @@
 //! Reports old values that still exist, erasures that are not confirmed, and secrets that are old, unused or could not
-//! be rotated. Secrets with a problem that is not urgent are counted, because a large cluster has thousands of them.
+//! be rotated. If many secrets are old or unused, one finding gives their number, because there may be thousands.
 
 use std::collections::BTreeSet;
 
@@ -25,11 +25,11 @@ struct MinorProblem {
     severity: Severity,
     /// Describes the problem of one secret. The last argument is the current time in milliseconds.
     describe_one: fn(&ClusterView, &Secret, i64) -> String,
-    /// The command for one secret, without the secret's name.
+    /// The command to suggest to the user, such as the one that rotates a secret. The secret's name is appended to it.
     command: &'static str,
     /// Completes a sentence that begins with "5 secrets".
     text_for_many: &'static str,
-    /// The filter that lists all secrets with the problem.
+    /// The list filter that selects the secrets with this problem, such as `state=old`.
     filter: &'static str,
 }
 

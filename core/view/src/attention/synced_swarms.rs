@@ -44,7 +44,8 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
     }
 }
 
-/// Reports a rotation that has been waiting too long for a Docker Swarm that is blocked or busy.
+/// Reports a secret's rotation that has waited too long for a Docker Swarm to take the new version, because a service
+/// there needs an operator's help or is still being deployed.
 fn report_waiting_rotation(view: &ClusterView, rotation: &Rotation, now_ms: i64, findings: &mut Findings) {
     let name = &rotation.secret_name;
     let age_ms = now_ms.saturating_sub(rotation.started_at_ms);

@@ -15,7 +15,7 @@ const FEATURES: [(u32, &str); 5] = [
     (8, "--rotate-hours, and the withdrawal of old database accounts and keys"),
 ];
 
-/// Adds a single finding that lists all outdated nodes.
+/// Adds one finding that lists the nodes which run an older release than the newest one in the cluster.
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     if Capabilities::of(view).backend == Backend::DockerSwarm {
         // The nodes of a Docker Swarm run Docker, not wardroom.

@@ -14,9 +14,9 @@ use crate::secrets::{self, ALL_VERSIONS};
 pub struct ErasureStatus {
     /// The versions that the managers still store or that still have copies. The erasure is complete if this is empty.
     pub remaining_versions: BTreeSet<u32>,
-    /// The versions in which the managers still store the value.
+    /// The numbers of the versions under which the managers still store the value that should be erased.
     pub stored_versions: BTreeSet<u32>,
-    /// The locations of the copies whose erasure can still be confirmed.
+    /// The places that may still have the value, such as `web.1 on worker-1`, and that can still confirm its erasure.
     pub pending_locations: BTreeSet<String>,
     /// The locations of copies for which no machine can confirm the erasure. They keep the erasure incomplete until an
     /// admin writes them off, that is, decides to stop waiting for a confirmation.

@@ -52,16 +52,17 @@ pub use self::erasure::ErasureStatus;
 use crate::secrets::{ALL_VERSIONS, matches_version};
 use crate::{format, members, secrets};
 
-/// The kinds of objects that a view must contain for this module to find every copy.
+/// The kinds of objects that a view must contain for this module to find every copy of a secret's value.
 pub const KINDS: &[Kind] =
     &[Kind::Cluster, Kind::Secret, Kind::FileRecord, Kind::Node, Kind::Task, Kind::Service, Kind::Rotation];
 /// The number of items that an abbreviated list shows before it ends with "and N more".
 const MAX_LISTED_ITEMS: usize = 5;
 
-/// The copies of a version that are not confirmed as erased.
+/// The copies of a secret version's value, such as files on workers, that are not confirmed as erased.
 #[derive(Debug, Default)]
 pub struct Copies<'a> {
-    /// The copies whose holder can still confirm their erasure. This includes files that are still in use.
+    /// The copies of the value, such as files on workers, for which a confirmation of erasure can still arrive. This
+    /// includes files that are still in use.
     pub pending: Vec<&'a FileRecord>,
     /// The copies for which no machine can confirm the erasure, for example because the node was removed. They count as
     /// existing until an admin writes them off, that is, decides to stop waiting for a confirmation.
@@ -74,8 +75,8 @@ pub struct Copies<'a> {
 }
 
 impl<'a> Copies<'a> {
-    /// Finds the copies of one version of a secret, or of all its versions if `version` is 0. Suspect machines are
-    /// found only if the view still contains the secret and the version.
+    /// Finds the copies of one version of a secret, or of all its versions if `version` is 0. Machines that may have
+    /// the value unrecorded, such as former managers, are found only if the view still lists the version.
     pub fn find(view: &'a ClusterView, secret_id: &str, version: u32) -> Self {
         let listed_versions: &[Version] = match view.secrets.get(secret_id) {
             Some(secret) => &secret.versions,
@@ -132,7 +133,7 @@ impl<'a> Copies<'a> {
             && self.suspect_machines.is_empty()
     }
 
-    /// Describes the locations of the copies whose erasure can still be confirmed.
+    /// Describes where the secret's value may still be, limited to the places that can still confirm its erasure.
     pub fn pending_locations(&self, view: &ClusterView) -> Vec<String> {
         let mut locations = self.pending_file_locations(view);
         let machines_in_cluster = self.suspect_machines.iter().filter(|machine| !is_machine_removed(view, machine));
@@ -140,7 +141,8 @@ impl<'a> Copies<'a> {
         locations
     }
 
-    /// Like [`Self::pending_locations`], but without the machines that are only suspected of having a copy.
+    /// Describes which files may still hold the secret's value and can still be confirmed as erased. Unlike
+    /// [`Self::pending_locations`], this leaves out machines without a recorded file, such as former managers.
     fn pending_file_locations(&self, view: &ClusterView) -> Vec<String> {
         let mut locations = locations(view, self.pending.iter().copied());
         for template in &self.old_templates {
@@ -151,12 +153,14 @@ impl<'a> Copies<'a> {
         locations
     }
 
-    /// Describes the locations of all copies: first the pending ones, then the lost ones.
+    /// Describes where the secret's value may still be: first the places that can still confirm its erasure, then those
+    /// that cannot.
     pub fn all_locations(&self, view: &ClusterView) -> Vec<String> {
         [self.pending_locations(view), self.lost_locations(view)].concat()
     }
 
-    /// Describes the locations of the copies whose erasure nothing can confirm.
+    /// Describes where the secret's value may still be, limited to the places that cannot confirm its erasure, such as
+    /// removed nodes.
     pub fn lost_locations(&self, view: &ClusterView) -> Vec<String> {
         let mut locations = locations(view, self.lost.iter().copied());
         let removed_machines = self.suspect_machines.iter().filter(|machine| is_machine_removed(view, machine));
@@ -165,8 +169,8 @@ impl<'a> Copies<'a> {
     }
 }
 
-/// The machines that may have values without a file record: former managers that have not deleted their state, and
-/// workers that have not reported since the cluster was restored.
+/// The machines that may have secret values that the managers have no record of: former managers that have not deleted
+/// their state, and workers that have not reported since the cluster was restored from a backup.
 pub fn suspect_machines(view: &ClusterView) -> impl Iterator<Item = &SuspectMachine> {
     match &view.cluster {
         Some(cluster) => cluster.suspect_machines.iter(),
@@ -180,7 +184,8 @@ pub fn is_machine_removed(view: &ClusterView, machine: &SuspectMachine) -> bool 
 }
 
 /// Whether `machine`, such as a former manager, may still have the value of `version`. That is so if the value existed
-/// when the machine became suspect (`since_ms`), unless an admin has written the copy off (stopped tracking it).
+/// when the cluster lost track of the machine's contents (`since_ms`), unless an admin has since given up on the
+/// erasure of that value there.
 pub(crate) fn may_have_value(machine: &SuspectMachine, secret_id: &str, version: &Version) -> bool {
     if version.created_at_ms > machine.since_ms {
         return false;
@@ -228,18 +233,19 @@ pub fn can_confirm_erasure(view: &ClusterView, copy: &FileRecord) -> bool {
     is_rendered(copy) && is_task_active && can_node_report
 }
 
-/// Whether the copy is in files that `wardroom render` has written.
+/// Whether the record is about a secret value in the output files of `wardroom render`.
 pub fn is_rendered(file_record: &FileRecord) -> bool {
     file_record.copy.as_ref().is_some_and(|copy| !copy.rendered_files.is_empty())
 }
 
-/// Whether an operator has asked for this copy, by rendering a file or by syncing a Docker Swarm. Such a copy is not a
-/// problem as long as the managers store its value.
+/// Whether the record is about a secret value that an operator has exported on purpose: to the output files of
+/// `wardroom render`, or into a Docker Swarm. That is not a problem as long as the managers store the value too.
 pub fn is_rendered_or_synced(file_record: &FileRecord) -> bool {
     is_rendered(file_record) || swarm::copy_of(file_record).is_some()
 }
 
-/// The hostname of the machine that has the copy. An unconfirmed copy keeps the hostname after its node is removed.
+/// The hostname of the machine that has the recorded secret file. A record with a `copy` field stores the hostname
+/// itself, so that it outlasts the removal of the node.
 pub fn hostname<'a>(view: &'a ClusterView, file_record: &'a FileRecord) -> &'a str {
     match &file_record.copy {
         Some(copy) => &copy.hostname,
@@ -247,7 +253,7 @@ pub fn hostname<'a>(view: &'a ClusterView, file_record: &'a FileRecord) -> &'a s
     }
 }
 
-/// Describes where a copy is, such as `web.1 on worker-1`.
+/// Describes where the recorded secret file is, such as `web.1 on worker-1`.
 pub fn location(view: &ClusterView, file_record: &FileRecord) -> String {
     if let Some(copy) = &file_record.copy {
         return copy.location.clone();
@@ -256,7 +262,8 @@ pub fn location(view: &ClusterView, file_record: &FileRecord) -> String {
     format!("{task} on {}", view.hostname(&file_record.node_id))
 }
 
-/// Describes where the copies are. The locations are sorted and have no duplicates.
+/// Describes where the recorded secret files are, such as `web.1 on worker-1`. The list is sorted and has no
+/// duplicates.
 pub fn locations<'a>(view: &ClusterView, file_records: impl IntoIterator<Item = &'a FileRecord>) -> Vec<String> {
     let unique: BTreeSet<String> = file_records.into_iter().map(|file_record| location(view, file_record)).collect();
     unique.into_iter().collect()

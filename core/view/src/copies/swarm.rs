@@ -9,7 +9,7 @@ use crate::format;
 /// A service of a Docker Swarm that uses a version of a secret.
 #[derive(Clone, Copy, Debug)]
 pub struct SwarmServiceUse<'a> {
-    /// The record of the copy, which identifies the secret and the version.
+    /// The managers' record that a secret version was put into the Swarm. It names the secret and the version.
     pub file_record: &'a FileRecord,
     pub copy: &'a SwarmCopy,
     pub service: &'a SwarmService,
@@ -27,7 +27,7 @@ impl SwarmServiceUse<'_> {
     }
 }
 
-/// What Docker reports about the copy, or `None` if the record is not about a copy in a Docker Swarm.
+/// What Docker reports about the secret version in this record, or `None` if the record is not about a Docker Swarm.
 pub fn copy_of(file_record: &FileRecord) -> Option<&SwarmCopy> {
     file_record.copy.as_ref()?.swarm.as_ref()
 }
@@ -37,7 +37,7 @@ pub fn is_sync_service(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| spec.executor() == Executor::Swarm)
 }
 
-/// The sync service that manages the copy, or `None` if that service was removed.
+/// The service in this cluster that has put the secret version into a Docker Swarm, or `None` if it was removed.
 pub fn sync_service_of<'a>(view: &'a ClusterView, copy: &SwarmCopy) -> Option<&'a Service> {
     view.services.values().find(|service| is_sync_service(service) && format::service_name(service) == copy.service)
 }
@@ -48,7 +48,8 @@ pub fn is_only_on_unreachable_nodes(copy: &SwarmCopy) -> bool {
     !is_in_docker_store && copy.services.is_empty() && !copy.unreachable.is_empty()
 }
 
-/// The Swarm services that use one of these copies. Records that are not about a Docker Swarm are skipped.
+/// The Docker Swarm services that use the secret versions in these records. Records that are not about a Docker Swarm
+/// are skipped.
 pub fn users<'a>(copies: impl IntoIterator<Item = &'a FileRecord>) -> impl Iterator<Item = SwarmServiceUse<'a>> {
     let swarm_copies = copies.into_iter().filter_map(|file_record| Some((file_record, copy_of(file_record)?)));
     swarm_copies.flat_map(|(file_record, copy)| {

@@ -8,7 +8,7 @@ use wardroom_api::v1::{Credential, CredentialStage, CredentialUseEnd, Secret};
 use super::{Goal, Step, format_time};
 use crate::{credentials, time};
 
-/// The steps that withdraw the `leaked` credentials. There are none for a value that is not a managed credential.
+/// The checklist steps that make the `leaked` database accounts and keys stop working. Empty if `leaked` is empty.
 pub(super) fn withdrawal_steps(view: &ClusterView, secret: &Secret, leaked: &[Credential]) -> Vec<Step> {
     let (keys, accounts): (Vec<&Credential>, Vec<&Credential>) = leaked
         .iter()
@@ -63,7 +63,8 @@ fn end_sessions_step(view: &ClusterView, secret: &Secret, accounts: &[&Credentia
     Step::done(goal, format!("the database listed none on {}", format_time(checked_at_ms)))
 }
 
-/// The step for a `goal` that the credential has not reached yet, with the reason and the command that helps.
+/// The checklist step for a `goal`, such as being disabled, that a leaked database account or key has not reached yet.
+/// The step gives the reason, and a command that gets it moving again, if there is one.
 fn unfinished_step(goal: Goal, view: &ClusterView, secret: &Secret, credential: &Credential) -> Step {
     if credential.version == secret.current {
         return Step::pending(goal, "once the value is replaced and unused".to_owned());
@@ -83,7 +84,8 @@ fn unfinished_step(goal: Goal, view: &ClusterView, secret: &Secret, credential: 
     Step { has_failed: credential.failure.is_some(), command, is_rotation, ..Step::pending(goal, detail) }
 }
 
-/// Joins the SQL statements with which an admin can do the failed steps of these accounts by hand.
+/// Joins the SQL statements with which an admin can disable these database accounts or end their sessions by hand,
+/// where wardroom has failed to.
 fn join_manual_sql<'a>(accounts: impl Iterator<Item = &'a Credential>) -> String {
     let statements: BTreeSet<&str> = accounts.map(credentials::manual_sql).filter(|sql| !sql.is_empty()).collect();
     Vec::from_iter(statements).join(" ")

@@ -22,9 +22,9 @@ pub struct Holder {
     /// The names of the tasks. A task and its replacement have the same name, so they count as one.
     pub tasks: BTreeSet<String>,
     pub hostnames: BTreeSet<String>,
-    /// The time of the first report about one of the holder's files.
+    /// The earliest recorded time at which this service or runner had a file with the leaked value.
     pub from_ms: i64,
-    /// The time of the last report about one of the holder's files.
+    /// The time of the last recorded event, such as a delivery or an erasure, for any of its files with the value.
     last_report_ms: i64,
     /// The hostname of each file whose erasure is not confirmed. A machine with several files appears several times.
     pub remaining_file_hosts: Vec<String>,
@@ -52,7 +52,7 @@ impl Holder {
         list_or_count_machines(&self.hostnames.iter().collect())
     }
 
-    /// When the holder last had the value, or `None` if it may still have it.
+    /// When this service or runner last had the leaked value, or `None` if it may still have it.
     pub fn until_ms(&self) -> Option<i64> {
         if self.remaining_file_hosts.is_empty() { Some(self.last_report_ms) } else { None }
     }
@@ -98,7 +98,7 @@ struct HolderKey {
     name: String,
 }
 
-/// Groups reports about single files into holders.
+/// Groups the records of files with a leaked value by the service or runner that received them.
 struct HolderCollector<'a> {
     holders: BTreeMap<HolderKey, Holder>,
     /// Maps the name of a temporary service to the runner that created it. A runner creates such a service for a job.
@@ -175,10 +175,10 @@ pub(super) fn find_holders(
     collector.holders.into_values().collect()
 }
 
-/// The task names under which a copy is listed. For an ordinary file, that is the one task that has it.
+/// The names to show in a leak report for the tasks that have this secret file. An ordinary file has exactly one.
 ///
-/// A copy in a Docker Swarm has no wardroom task. It is listed under Docker's secret store, under each Swarm service
-/// that uses it, and under `(unreachable nodes)` if there are any.
+/// A secret that was synced into a Docker Swarm has no wardroom task. Its names are those of Docker's secret store and
+/// of each Swarm service that uses it, and `(unreachable nodes)` if there are any.
 fn task_names(file: &FileRecord) -> Vec<&str> {
     let Some(copy) = copies::swarm::copy_of(file) else {
         return vec![if file.task_name.is_empty() { &file.task_id } else { &file.task_name }];

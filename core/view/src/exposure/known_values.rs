@@ -26,7 +26,8 @@ impl Knowledge {
 pub struct PastAccess<'a> {
     /// One record for each time that the operator was removed, moved into a team or made a viewer.
     departures: Vec<&'a FormerOperator>,
-    /// Each recorded period of access, with the part of it before the operator's certificate or token expired.
+    /// Each recorded period of the operator's access, paired with its time span. That span is cut short if the
+    /// operator's certificate or token expired earlier.
     periods: Vec<(&'a AccessPeriod, TimeSpan)>,
     shares: SharePeriodsBySecret<'a>,
 }
@@ -56,7 +57,7 @@ impl<'a> PastAccess<'a> {
         !self.departures.is_empty()
     }
 
-    /// How the operator may know the secret's current value from its past access, if at all.
+    /// Whether a former access lets the operator know the secret's current value, and why: it set it or could read it.
     pub fn knowledge_of_current(&self, secret: &Secret) -> Option<Knowledge> {
         self.knowledge_of_version(secret, secret.current_version()?)
     }

@@ -58,9 +58,10 @@ pub struct Exposure {
     pub backups: Vec<BackupWithValue>,
     /// The machines that may still have the value, although no file record says so.
     pub suspect_machines: Vec<SuspectMachine>,
-    /// Sentences about who else may have the value, besides the holders.
+    /// Sentences about who may have the leaked value besides the services and runners that received it, such as its
+    /// author.
     pub other_exposure: Vec<String>,
-    /// The database accounts or keys in these versions, if wardroom withdraws them.
+    /// The database accounts or keys that the leaked versions contain, if wardroom is responsible for disabling them.
     pub credentials: Vec<Credential>,
     pub steps: Vec<Step>,
     /// Sentences about what wardroom cannot know or do.
@@ -134,7 +135,7 @@ impl Exposure {
         self.steps_done() == self.steps.len()
     }
 
-    /// The backups that contain the value and that no schedule has removed.
+    /// The backups that contain the leaked value, except for scheduled backups whose files have since been deleted.
     pub fn remaining_backups(&self) -> Vec<BackupWithValue> {
         self.backups.iter().filter(|backup| !backup.is_removed).cloned().collect()
     }
@@ -180,7 +181,8 @@ impl Exposure {
         }
     }
 
-    /// Describes who may have the value besides its holders: its author, operators, suspect machines and backups.
+    /// Describes where the leaked value may be, other than in the tasks that received it: with its author or with
+    /// operators, on machines such as former managers, and in backups.
     fn describe_other_exposure(&self, view: &ClusterView, secret: &Secret, first_version: &Version) -> Vec<String> {
         let mut sentences = vec![describe_author(view, first_version)];
         if !self.readers.is_empty() {
@@ -260,7 +262,7 @@ impl Exposure {
         sentences
     }
 
-    /// Whether the audit record reports that an admin wrote off a copy of one of the leaked versions.
+    /// Whether the audit record says that an admin stopped waiting for a leaked version to be erased from some place.
     fn is_written_off_by(&self, record: &AuditRecord) -> bool {
         let Some(Event::WrittenOff { versions, .. }) = record.event() else { return false };
         let is_leaked_version =
@@ -319,7 +321,8 @@ fn records_during_lifetime<'a, 'b>(
     &since_creation[..name_reuse_position.unwrap_or(since_creation.len())]
 }
 
-/// The suspect machines that may still have one of the secret's `versions`.
+/// The machines, such as former managers, that may still have one of the secret's `versions` although no file on them
+/// is recorded.
 fn find_suspect_machines(
     view: &ClusterView,
     secret: &Secret,
@@ -338,8 +341,8 @@ fn find_suspect_machines(
     machines
 }
 
-/// Whether the audit log shows that an admin wrote off this version for the machine. The stored record has no node id,
-/// and identifies the machine only by its location text.
+/// Whether the audit log shows that an admin stopped waiting for this version to be erased from the machine. The audit
+/// record has no node id, and identifies the machine only by its location text.
 fn has_write_off(records: &[&AuditRecord], machine: &SuspectMachine, secret: &Secret, version: &Version) -> bool {
     records.iter().any(|record| {
         let Some(Event::WrittenOff { versions, location, .. }) = record.event() else { return false };

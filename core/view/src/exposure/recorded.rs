@@ -13,14 +13,15 @@ use crate::credentials;
 /// The version number that a caller passes if the user has named no version.
 const UNSPECIFIED_VERSION: u32 = 0;
 
-/// A secret and its leaked version. Either may have been reconstructed, in which case unknown times are 0.
+/// A secret and its leaked version. If the cluster no longer lists one of them, it is rebuilt from what is recorded,
+/// such as the audit log, and its unknown times are 0.
 pub struct LeakedVersion<'a> {
     pub secret: Cow<'a, Secret>,
     pub version: Version,
     /// When the whole secret was removed, if it was.
     pub removed_at_ms: Option<i64>,
-    /// Whether the leak covers all versions. It does if the user named none, the secret has no current version, and
-    /// either it has credentials to withdraw or it still exists with all its versions revoked.
+    /// Whether all versions count as leaked. They do if the user named no version, the secret has no current version,
+    /// and either it has database accounts or keys, or it still exists with all its versions revoked.
     pub covers_all_versions: bool,
 }
 
@@ -87,7 +88,8 @@ impl<'a> LeakedVersion<'a> {
     }
 }
 
-/// The id of a removed secret. The audit log has only its name, so the id is known only if a copy of it remains.
+/// The id of a removed secret. The audit log has only its name, so the id is known only while the view still has the
+/// record of a file with one of its values.
 fn find_removed_secret_id(view: &ClusterView, name: &str) -> Option<String> {
     let mut copies = view.file_records.values().chain(view.insertions.values()).chain(view.unconfirmed_copies.values());
     let copy = copies.find(|copy| copy.secret_name == name && !view.secrets.contains_key(&copy.secret_id))?;
@@ -207,7 +209,7 @@ impl ReconstructedSecret {
         }
     }
 
-    /// Adds a credential that was closed or written off.
+    /// Adds a database account or key that wardroom has finished disabling, or on which an admin has given up.
     fn add_ended_credential(&mut self, ended: Credential) {
         // After an admin has given up on disabling a database account, wardroom can be told to try again. The result of
         // that attempt replaces the earlier `WrittenOff` entry.

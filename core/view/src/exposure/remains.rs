@@ -80,8 +80,8 @@ pub fn versions_with_same_value(secret: &Secret, number: u32) -> Vec<u32> {
     }
 }
 
-/// Describes when the schedule will have deleted all these backups. If it never will, the text points to the newest
-/// backup that will remain. `backups` must be sorted oldest first.
+/// Describes when the backup schedule will have deleted all these backups. If it never will, gives the creation time of
+/// the newest backup that will remain. `backups` must be sorted oldest first.
 pub fn describe_backup_retention(view: &ClusterView, backups: &[BackupWithValue]) -> String {
     let Some(newest) = backups.last() else { return String::new() };
     let newest_manual = backups.iter().rfind(|backup| !backup.is_scheduled);

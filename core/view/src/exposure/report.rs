@@ -1,4 +1,4 @@
-//! Writes an exposure as a Markdown report, which the user can paste into a ticket.
+//! Writes what is known about a leaked value as a Markdown report, which the user can paste into a ticket.
 
 use super::Exposure;
 use crate::time;

@@ -70,13 +70,13 @@ impl Goal {
 pub struct Step {
     pub goal: Goal,
     pub is_done: bool,
-    /// Whether the last attempt at a database or a provider has failed.
+    /// Whether the last attempt to disable the leaked database account or key, or to end its sessions, has failed.
     pub has_failed: bool,
     /// The evidence that the step is done, or what is still missing.
     pub detail: String,
     /// A shorter text to show in place of `detail`. It is set when `detail` lists many locations.
     pub summary: Option<String>,
-    /// The services that must be restarted. `command` restarts the first of them.
+    /// The services that must be restarted to drop the leaked value. `command` restarts the first of them.
     pub services_to_restart: Vec<String>,
     /// The command that does the step. Empty if the cluster does it by itself, or if an earlier step does it.
     pub command: String,

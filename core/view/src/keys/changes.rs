@@ -76,7 +76,8 @@ impl KeyChange {
     }
 }
 
-/// The current and recent changes of keys: an unfinished root rotation first, then the DEK rotations, newest first.
+/// The current and recent key rotations: first that of the root CA if it is unfinished, then those of the managers'
+/// disk encryption keys (DEKs), newest first.
 pub fn key_changes(view: &ClusterView) -> Vec<KeyChange> {
     let mut changes = Vec::new();
     let has_replaced_root_ca = view.cluster.as_ref().is_some_and(|cluster| !cluster.retiring.is_empty());
@@ -122,7 +123,7 @@ pub fn find_by_key(view: &ClusterView, key: &str) -> Option<KeyChange> {
     }
 }
 
-/// The progress of the root rotation. A node is done once its certificate is from the current root.
+/// The progress of replacing the cluster's root CA. A node is done once its certificate is from the new CA.
 pub fn root_rotation(view: &ClusterView) -> KeyChange {
     let started_at_ms = match &view.cluster {
         Some(cluster) => cluster.retiring.iter().map(|root| root.since_ms).min().unwrap_or(0),

@@ -120,7 +120,7 @@ impl<'a> ManagerKeyInfo<'a> {
     }
 }
 
-/// The keys of all managers, sorted by hostname.
+/// What is known about each manager's encryption keys, such as their age, sorted by hostname.
 pub fn of_managers(view: &ClusterView) -> Vec<ManagerKeyInfo<'_>> {
     managers(view)
         .into_iter()
@@ -137,12 +137,12 @@ fn last_report<'a>(view: &'a ClusterView, node_id: &str) -> Option<&'a ManagerKe
     of_cluster(view)?.managers.iter().find(|report| report.node_id == node_id)
 }
 
-/// The keys of one manager, or `None` if the node is not a manager.
+/// What is known about one manager's encryption keys, such as their age, or `None` if the node is not a manager.
 pub fn of_manager<'a>(view: &'a ClusterView, node_id: &str) -> Option<ManagerKeyInfo<'a>> {
     of_managers(view).into_iter().find(|keys| keys.node.id == node_id)
 }
 
-/// What the replicated state records about keys. A Docker Swarm records nothing.
+/// What the replicated state records about the unlock key and the managers' disk keys. `None` on a Docker Swarm.
 pub fn of_cluster(view: &ClusterView) -> Option<&ClusterKeys> {
     view.cluster.as_ref()?.keys.as_ref()
 }

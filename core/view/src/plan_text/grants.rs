@@ -110,7 +110,7 @@ fn find_granted_secret<'a>(view: &'a ClusterView, grant: &Grant) -> Option<&'a S
     view.secret_named(&grant.secret_name)
 }
 
-/// Describes the way of a granted secret to a service: its version, its file name, and the workers that run the tasks.
+/// Describes where a grant delivers its secret: in which version, under which file name, and to which workers.
 fn build_route(view: &ClusterView, service_name: &str, grant: &Grant, change: RouteChange) -> Route {
     // A secret that does not exist yet has no current version, which a route expresses as 0.
     let (secret_name, version) = match find_granted_secret(view, grant) {

@@ -24,7 +24,7 @@ pub struct PlanLine {
     pub subject: String,
     /// If `subject` is only a count such as `7 services`, the names of the objects that it counts.
     pub names: Vec<String>,
-    /// The number of files, if the subject counts files.
+    /// For a line about erasing secret files, whose subject is a count such as `3 files`, that number. Otherwise 0.
     pub file_count: usize,
     /// How many tasks are affected, such as `3 tasks` or `0 of 2 running`. May be empty.
     pub amount: String,

@@ -23,7 +23,7 @@ pub struct PlannedRevocation {
     pub version: u32,
 }
 
-/// A planned revocation whose secret was found in the view.
+/// A secret that a planned change revokes, together with which of its versions.
 struct RevokedVersions<'a> {
     secret: &'a Secret,
     /// The version to revoke, or 0 for all versions.

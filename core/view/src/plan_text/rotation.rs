@@ -71,11 +71,11 @@ struct AffectedService<'a> {
 
 /// What the rotation does to the tasks of one service, as the end of a sentence that begins with "3 tasks".
 struct Effect {
-    /// The verb in its plural form: `get`, `restart` or `put`.
+    /// What the tasks do in the rotation, as in "3 tasks get the new file": `get`, `restart` or `put`.
     verb: &'static str,
-    /// The text after the verb, such as `the new file`.
+    /// The rest of a sentence such as "3 tasks get the new file" after its verb, here `the new file`.
     text: String,
-    /// Whether `text` mentions tasks that restart unless they read the new file.
+    /// Whether the rotation will restart some of the tasks unless their programs read the new secret file in time.
     may_restart: bool,
 }
 

@@ -1,4 +1,5 @@
-//! Shortens a long plan to one line for each verb, so that the user sees all of its effects at once.
+//! Shortens the long preview (plan) of a change to one line for each kind of effect, such as "creates", so that the
+//! user sees all of its effects at once.
 
 use wardroom_api::v1::CheckLevel;
 
@@ -26,8 +27,8 @@ pub struct SummarizedSteps {
 }
 
 impl SummarizedSteps {
-    /// Adds steps without summarizing them. A step that already stands for several objects, and so has `names`, is also
-    /// added to `counting_lines`.
+    /// Appends each plan step to `lines` as a line of its own. A step about several objects, such as `25 services`, is
+    /// also added to `counting_lines`.
     fn add_unsummarized(&mut self, steps: &[&PlanLine]) {
         for step in steps.iter().copied().map(with_counting_subject) {
             if !step.names.is_empty() {
@@ -97,7 +98,7 @@ fn detail_lines(steps: &[&PlanLine], prefix: CommonPrefix<'_>, common_text: Opti
     lines
 }
 
-/// The text that applies to each single object of the step, even if the step was merged from several lines.
+/// The step's text as it would read for a single object, so without the `each: ` that a merged line may have.
 fn text_per_object(step: &PlanLine) -> &str {
     step.text_before_merge.as_deref().unwrap_or(&step.text)
 }
@@ -126,8 +127,8 @@ enum CommonPrefix<'a> {
 }
 
 impl<'a> CommonPrefix<'a> {
-    /// The API has no field for the kind of a step's object, only a text such as `service web`. This function finds the
-    /// kind in such texts. `names` must not be empty.
+    /// Finds what all `names` begin with: a noun, as in `service web` and `service api`, or a part such as `shop_`. We
+    /// parse these texts because the API has no field for the kind of a step's object. `names` must not be empty.
     fn of(names: &'a [String]) -> Self {
         let prefix = &names[0][..format::common_prefix_len(names.iter().map(String::as_str))];
         match prefix.split_once(' ') {
@@ -137,7 +138,7 @@ impl<'a> CommonPrefix<'a> {
         }
     }
 
-    /// The length in bytes, including the space after a noun.
+    /// The prefix's length in bytes. For a noun, as in `service web`, this includes the space after it.
     fn len(self) -> usize {
         match self {
             Self::None => 0,
@@ -156,8 +157,8 @@ fn counting_subject(names: &[String]) -> String {
     }
 }
 
-/// The names of the objects that one of the [`SummarizedSteps::counting_lines`] counts. For a merged line, their common
-/// prefix is left out, because the line's subject shows it.
+/// The names of the objects behind a plan line whose subject is a count, such as `25 services`. If the line was merged
+/// from several, the names' common prefix is left out, because the subject shows it.
 pub fn short_names(step: &PlanLine) -> Vec<&str> {
     let prefix_len = if step.text_before_merge.is_some() { CommonPrefix::of(&step.names).len() } else { 0 };
     step.names.iter().map(|name| &name[prefix_len..]).collect()

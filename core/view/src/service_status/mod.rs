@@ -57,7 +57,7 @@ pub struct Failure {
     pub reason: String,
     /// What the user can do, including the command for it.
     pub advice: String,
-    /// Whether the only problem is that a step took too long.
+    /// Whether a wait, such as for a task to start, has passed its deadline, and no more specific cause is known.
     pub is_timeout: bool,
 }
 
@@ -151,7 +151,7 @@ fn was_rollback_automatic(view: &ClusterView, service: &Service, update: &Update
 
 /// A service with this many recent failures is reported, even if it is running at the moment.
 const MIN_REPEATED_FAILURES: usize = 3;
-/// A failure counts as recent for this many minutes.
+/// When deciding whether a service fails repeatedly, we count the tasks that failed within this many minutes.
 pub const FAILURE_WINDOW_MINUTES: i64 = 10;
 
 /// If the service fails repeatedly, returns the number of its recent failures and the task that failed last.

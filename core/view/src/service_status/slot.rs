@@ -47,7 +47,7 @@ pub(super) enum Advice {
     CheckNodes,
     WaitForNode,
     ChangeRestartCondition,
-    /// List the holders of the secret with this name.
+    /// Look up which tasks have the secret with this name.
     ListHolders(String),
     FixAndUpdate,
 }
@@ -88,9 +88,9 @@ pub(crate) fn is_update_paused(service: &Service) -> bool {
 /// Why a task is not ready yet.
 struct Delay {
     what: String,
-    /// The time from which the delay counts as a failure.
+    /// The deadline for the task to become ready. If it is still waiting then, it is reported as failed.
     until_ms: i64,
-    /// The advice for that failure.
+    /// What to advise the user if the task is still not ready at `until_ms`.
     advice: Advice,
 }
 
@@ -318,7 +318,7 @@ impl ServiceContext<'_> {
             .is_some_and(|record| record.assumed || secrets::is_verified_delivery(record))
     }
 
-    /// The delay of a running task that is missing a file.
+    /// Describes the wait of a running task whose secret `file` has not been delivered, and sets a deadline for it.
     fn undelivered_file_delay(&self, task: &Task, file: &SecretFile) -> Delay {
         let file_record = secrets::file_record(self.view, task, file);
         let since_ms = match file_record {
@@ -430,7 +430,7 @@ impl ServiceContext<'_> {
         format!("{}: {problem}", self.task_name(task))
     }
 
-    /// The failure for a step that has only taken too long.
+    /// Builds the failure for a wait that has passed its deadline, such as for a task to start.
     pub(super) fn timeout_failure(&self, reason: String) -> Failure {
         Failure { is_timeout: true, ..self.failure(reason, Advice::ListTasks) }
     }

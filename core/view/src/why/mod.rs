@@ -13,16 +13,16 @@ use wardroom_api::v1::Grant;
 
 use crate::copies;
 
-/// The steps of the check, in order.
+/// The steps on a secret's way to a program, in order. Each is checked to explain why a service cannot read the secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Step {
     /// The service's spec grants the secret.
     Grant,
     /// The version that the grant refers to exists.
     Version,
-    /// A task of the service has a node, and should have the file.
+    /// A task of the service is placed on a node, and the leader has assigned the secret file to it.
     Assignment,
-    /// The node has confirmed that it has the version.
+    /// The task's node has confirmed that it received the expected version of the secret.
     Delivery,
     /// The file exists at its path.
     File,
@@ -76,7 +76,8 @@ pub struct Link {
     pub step: Step,
     pub result: StepResult,
     pub text: String,
-    /// For the file of a process, `text` has two paths. This is the same text with only the path that the process sees.
+    /// For a task that runs as a process, the `File` step's `text` gives both the path that the process sees and the
+    /// path on the host. This is that text without the host path.
     pub text_without_host_path: Option<String>,
     uses_earlier_version: bool,
     /// The result in a few words, such as `v2` or `verified`. Empty if the step failed or is waiting.
@@ -149,13 +150,13 @@ impl Link {
     }
 }
 
-/// A grant whose delivery to the tasks is being checked.
+/// A service's grant of a secret, while we check whether the service's tasks have received that secret.
 #[derive(Clone, Copy)]
 struct CheckedGrant<'a> {
     grant: &'a Grant,
-    /// The version that the tasks should have.
+    /// The version of the secret that the service's tasks should have: the pinned one, or else the current one.
     version: u32,
-    /// The position in [`Why::links`] of the `Grant` step's result for this grant.
+    /// The index of the entry in [`Why::links`] which says that the service has this grant.
     grant_link_index: usize,
 }
 
@@ -169,8 +170,8 @@ pub struct TaskChain {
     /// The hostname of the task's node, or the id of a removed node. Empty if the task has no node.
     pub hostname: String,
     pub target: String,
-    /// The position in [`Why::links`] of the `Grant` step's result for this file. The result of the `Version` step
-    /// comes right after it.
+    /// The index of the entry in [`Why::links`] which says that the service is granted this secret file. The next entry
+    /// says whether the granted version exists.
     pub grant_link_index: usize,
     /// The results of the steps, up to the first one that fails.
     pub links: Vec<Link>,
@@ -186,7 +187,8 @@ pub struct Why {
     /// The results of the steps that apply to the whole service: `Grant` and `Version` for each grant, and `Assignment`
     /// if the service has no task to check.
     pub links: Vec<Link>,
-    /// The results for each file of each task that should run. Empty if an earlier step fails.
+    /// One list of step results for each secret file of each task that should run. A grant whose `Grant` or `Version`
+    /// step has failed gets none.
     pub tasks: Vec<TaskChain>,
 }
 

@@ -11,7 +11,7 @@ use super::{CheckedGrant, Link, Step, StepResult, TaskChain, Why};
 use crate::copies::swarm::{self, SwarmServiceUse};
 use crate::rotations;
 
-/// Checks whether the sync task has put the value of `file` into Docker's store.
+/// Checks whether `task`, which syncs secrets into a Docker Swarm, has put the value of `file` into Docker's store.
 pub(super) fn check_docker_store(view: &ClusterView, task: &Task, file: &FileRecord) -> Link {
     let version = file.version;
     let sync_service = wardroom_api::service_of(&task.name);
@@ -64,8 +64,8 @@ pub(super) fn check_swarm_services(
         .collect()
 }
 
-/// Checks whether the Swarm service `name` has the expected `version`. `users` has one entry for each version that the
-/// service has.
+/// Checks whether the Docker Swarm service `name` has the expected `version` of a secret. `users` has one entry for
+/// each version of that secret that the service has.
 fn check_swarm_service(name: &str, users: &[SwarmServiceUse<'_>], version: u32, is_rotating: bool) -> Vec<Link> {
     let versions: Vec<String> =
         users.iter().map(|user| format!("v{} ({})", user.file_record.version, user.describe_tasks())).collect();

@@ -206,7 +206,7 @@ fn delivery_link(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, fi
     }
 }
 
-/// Whether the template at `target` contained the value of a file that the task no longer has.
+/// Whether the task's template file `target` had a value inserted from a secret file that the task no longer has.
 fn template_uses_removed_file(view: &ClusterView, task: &v1::Task, target: &str) -> bool {
     secrets::insertions_of_task(view, task)
         .filter_map(v1::FileRecord::insertion)
@@ -214,7 +214,8 @@ fn template_uses_removed_file(view: &ClusterView, task: &v1::Task, target: &str)
         .any(|insertion| task.files.iter().all(|file| file.target != insertion.input))
 }
 
-/// The result of the file step. It gives the file's path as the program sees it, its path on the host, or both.
+/// Builds the passed result of `Step::File`, which says where a delivered secret file is: its path as the program sees
+/// it, its path on the host, or both.
 fn file_link(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Link {
     let program_path =
         if grant.target.starts_with('/') { grant.target.clone() } else { format!("/run/secrets/{}", grant.target) };
@@ -289,7 +290,8 @@ fn read_link(text: String, read_at_ms: i64) -> Link {
     Link::passed(Step::Read, text).with_short_text(format!("read {}", time::clock(read_at_ms))).since(read_at_ms)
 }
 
-/// Finds the record that shows that the task's program has read the value of `file` inside a template.
+/// If the secret value in `file` was also inserted into a template file, and the task's program has read it there,
+/// returns the record of that insertion.
 fn find_read_insertion<'a>(
     view: &'a ClusterView,
     task: &v1::Task,

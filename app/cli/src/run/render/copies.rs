@@ -24,7 +24,8 @@ use super::{expand_template_file, has_pending_command};
 /// The pauses between checks whether the output files still contain an old value. They are short, because a revoke
 /// waits only 10 seconds for us to confirm that the value is gone.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(3));
-/// How long to wait for a change in the cluster while there is nothing to confirm.
+/// How long to wait for a change in the cluster while the output files have no old version whose erasure we must
+/// report.
 const IDLE_TIMEOUT: Duration = Duration::from_secs(86_400);
 
 fn is_absent(rendered: &RenderedFile) -> bool {
@@ -64,14 +65,14 @@ pub struct RenderedCopies<'a> {
     service_id: String,
     /// The Raft index of the last change that this process has made. Older views of the cluster are ignored.
     min_index: u64,
-    /// The task of the temporary service, once it has appeared in a view.
+    /// The task that holds the secret files for this `render`, or `None` until the cluster has reported it.
     task: Option<v1::Task>,
     /// The old versions that the managers still believe to be in the output files, as of the latest view.
     outdated: Vec<OutdatedCopy>,
 }
 
-/// An old secret version that the worker has dropped, but that the managers still believe to be in the output files.
-/// `id` identifies the managers' record of it.
+/// A secret version whose file the worker no longer provides, but that the managers still believe to be in the output
+/// files of `render`. `id` identifies the managers' record of it.
 #[derive(PartialEq, Eq)]
 struct OutdatedCopy {
     id: String,
@@ -153,8 +154,9 @@ impl<'a> RenderedCopies<'a> {
         self.files.iter().all(is_absent)
     }
 
-    /// Updates the list of outdated copies from the cluster. While `render` is running, waits until that list changes.
-    /// Returns `false` if the connection is lost or the wait times out.
+    /// Asks the cluster which old secret versions the managers believe to be in the output files, and stores them in
+    /// `self.outdated`. While `render` is running, waits until that list changes. Returns `false` if the connection is
+    /// lost or the wait times out.
     async fn update_outdated(&mut self, render_state: RenderState) -> bool {
         let paths = recorded_paths(self.files);
         let observe = |view: &ClusterView| {
@@ -236,7 +238,8 @@ fn task_still_has_version(view: &ClusterView, copy: &v1::FileRecord) -> bool {
     })
 }
 
-/// Whether the version in the copy is revoked or destroyed. A version that is not in the view counts as revoked.
+/// Whether the secret version that the record `copy` names is revoked or destroyed. A version that is not in the view
+/// counts as revoked.
 fn is_version_revoked(view: &ClusterView, copy: &v1::FileRecord) -> bool {
     let Some(secret) = view.secrets.get(&copy.secret_id) else { return true };
     let Some(version) = secret.versions.iter().find(|version| version.number == copy.version) else { return true };

@@ -201,7 +201,7 @@ fn collect_secrets(render: &Render, jobs: &[Job]) -> Result<Vec<String>, Report>
     Ok(secrets)
 }
 
-/// Returns the command line of the second `wardroom render`, which has the same jobs and output options as this one.
+/// Returns the command line for a `wardroom render` child process, with the same templates and output options as ours.
 fn child_command(render: &Render, jobs: &[Job]) -> Result<Vec<String>, Report> {
     let executable = std::env::current_exe()
         .map_err(|error| Report::failure(format!("cannot find the wardroom binary: {error}")))?;
@@ -243,7 +243,8 @@ pub async fn render_from_dir(render: &Render, secrets_dir: &Path) -> Result<(), 
     Ok(())
 }
 
-/// Writes each output file that is out of date, and returns the failures. One failure does not stop the other jobs.
+/// Renders each template whose output file is out of date, and returns the failures. One failure does not stop the
+/// rest.
 fn write_changed_files<'a>(jobs: &'a [Job], access: &Access, secrets_dir: &Path) -> Vec<Failure<'a>> {
     let mut failures = Vec::new();
     for job in jobs {
@@ -267,7 +268,7 @@ fn expand_template_file(template: &Path, secrets_dir: &Path) -> Result<Zeroizing
     })
 }
 
-/// Writes the job's output file, unless it already has the right contents, owner and mode.
+/// Renders one template to its output file, unless that file already has the right contents, owner and mode.
 fn write_if_changed(job: &Job, access: &Access, secrets_dir: &Path) -> Result<(), Report> {
     // `Job::new` has checked the type, too, but the file can be replaced while `--watch` is running.
     check_file_type(&job.file)?;

@@ -16,8 +16,8 @@ use crate::run::watch_secrets::SecretWatcher;
 /// The pauses before a failed template or command is retried.
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
-/// Rewrites the files and runs their commands after each change of the secrets. Never returns. Failed templates and
-/// commands are retried until they succeed.
+/// After each change of the secrets, rewrites the output files and runs the command that the user gave for each, such
+/// as a server reload. Failed templates and commands are retried until they succeed. Never returns.
 pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: &Path, mut changes: SecretWatcher) {
     let mut pipe_to_parent = ReloadResultWriter::from_environment();
     let mut backoff = BACKOFF;
@@ -67,7 +67,7 @@ struct OutputFiles<'a> {
     jobs: &'a [Job],
     access: &'a Access,
     secrets_dir: &'a Path,
-    /// For each job, the paths of the secrets that its output file may contain.
+    /// For each template in `jobs`, the paths of the secret files whose values its output file may contain.
     used_secrets: Vec<Vec<PathBuf>>,
 }
 
@@ -99,7 +99,8 @@ fn to_reload_result(failures: &[Failure<'_>], secrets_dir: &Path) -> ReloadResul
     ReloadResult::Succeeded
 }
 
-/// Removes the job's file if one of the secrets in it is gone, and the template cannot be expanded without that secret.
+/// Removes a template's output file if one of the secrets in it is gone, and the template cannot be expanded without
+/// it.
 fn remove_if_revoked(job: &Job, used_secrets: &[PathBuf], secrets_dir: &Path) {
     if used_secrets.iter().all(|secret| secret.exists()) || expand_template_file(&job.template, secrets_dir).is_ok() {
         return;
