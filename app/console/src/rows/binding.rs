@@ -98,7 +98,8 @@ pub enum Action {
     // Actions in the grant matrix
     /// Marks the selected grant to be added or removed, or removes that mark.
     Toggle,
-    /// Marks the selected secret for every service that is shown.
+    /// In the grant matrix, marks the selected secret to be granted to all listed services, or to be taken from them if
+    /// the selected service has it. If the selected cell is already marked, removes the marks instead.
     ToggleColumn,
     Undo,
     /// Opens the page on which the user confirms all marked grants as one change.

@@ -173,7 +173,8 @@ pub fn token_role(model: &Model) -> Role {
     current(model).token_role.unwrap_or(Role::Worker)
 }
 
-/// Returns the name of the object that the selected row stands for. If there are several, the first match below wins.
+/// Returns the name of the object that the selected row stands for. If the row has several, such as a task and its
+/// service, the first arm of the `match` that applies decides.
 pub fn name(model: &Model) -> Option<String> {
     let name = match current(model) {
         Selection { name: Some(name), .. } => name,

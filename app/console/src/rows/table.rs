@@ -44,7 +44,7 @@ impl<'a> Row<'a> {
         Self { has_problem, ..self }
     }
 
-    /// Sets whether the row is hidden in the list's summary row.
+    /// Sets whether the row is of so little interest that the list collapses it into a row such as `12 stopped tasks`.
     pub fn foldable(self, is_foldable: bool) -> Self {
         Self { is_foldable, ..self }
     }
@@ -71,7 +71,8 @@ type SingleCellFn<'a> = Rc<dyn Fn(&str, usize) -> Option<Cell> + 'a>;
 pub struct Fold {
     /// The noun with which the summary row counts the hidden rows, in the singular. For example, `stopped task`.
     pub noun: &'static str,
-    /// Whether the rows are past events. If so, the summary row shows the time of the newest.
+    /// Whether the hidden rows are past events, such as stopped tasks. If so, the row that counts them shows the time
+    /// of the newest.
     pub is_past: bool,
 }
 
@@ -270,7 +271,8 @@ impl<'a> Table<'a> {
         Self { group: Some(Box::new(heading)), ..self }
     }
 
-    /// Draws the rows as a tree, which replaces the column with this title. `parent` returns the group of a row.
+    /// Draws the rows as branches below their groups, such as services below their stack. `parent` returns a row's
+    /// group, and `column` is the title of the column that would otherwise name that group.
     pub fn with_tree(self, column: &'static str, parent: impl Fn(&str) -> Option<String> + 'a) -> Self {
         Self { tree: Some(Tree { column, parent: Box::new(parent) }), ..self }
     }

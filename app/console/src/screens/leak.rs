@@ -24,7 +24,7 @@ use crate::widgets::{Text, bad, dim, good, key, plain, to_u16, warning, wrap};
 /// backups. If space is short, they take priority over the section "What wardroom cannot know or do", which is more
 /// generic.
 const MIN_OTHER_HOLDERS_HEIGHT: u16 = 6;
-/// The height of the line below the steps that shows the command for the selected step.
+/// The height of the line on the Leak screen that shows the command for the selected step in closing the leak.
 const FIX_LINE_HEIGHT: u16 = 1;
 const LIMITS_TITLE: &str = "What wardroom cannot know or do";
 
@@ -113,7 +113,7 @@ fn draw_holders(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &E
     axis::draw_over_heading(canvas, area, ListId::LeakHolders, &exposure_period(model));
 }
 
-/// Draws the command for the selected step, if it has one.
+/// Draws the command that carries out the selected step in closing a leak, if that step has one.
 fn draw_selected_fix(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(command) = selection::fix(model) else { return };
     let restart_count = match selected_step(model) {
@@ -192,7 +192,8 @@ fn explain_unfinished_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>
     lines
 }
 
-/// Says why the last attempt at the step failed and when wardroom retries, or else what the step still lacks.
+/// Explains an unfinished step in closing a leak, such as disabling a database password. If wardroom has tried the step
+/// and failed, says why and when it retries. Otherwise shows the step's description.
 fn explain_step_state(model: &Model, exposure: &Exposure, step: &Step, width: usize) -> Vec<Text> {
     /// The retry is shown as at least this far in the future, so that an overdue retry does not read "tries again 5s
     /// ago".
@@ -221,8 +222,8 @@ fn fix_line(restart_count: usize, command: &str) -> Text {
     }
 }
 
-/// Says how many steps of closing the leak are done. If only the operator's follow-up jobs remain, it gives the state
-/// of the leak instead, unless revoking the secret has disrupted a service. It is green only if all are done.
+/// Returns a note such as `2 of 5 done` for the steps in closing a leak. If the leak is closed, no service is
+/// disrupted, and only manual cleanup such as deleting backups remains, it gives the leak's state instead.
 fn progress_note(model: &Model, exposure: &Exposure) -> Text {
     let rows = step_rows(model);
     let done_count = rows.iter().filter(|row| row.is_done()).count();

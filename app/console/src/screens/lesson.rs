@@ -88,7 +88,7 @@ fn draw_title(canvas: &mut Canvas<'_>, area: Rect, lesson_state: &LessonState) -
     canvas.section(area, title, dim(progress))
 }
 
-/// Draws the longest form of the lesson's text that fits, followed by its keys.
+/// Draws a tutorial lesson in the side panel: the longest form of its text that fits, then hints for keys such as F3.
 fn draw_at_side(canvas: &mut Canvas<'_>, area: Rect, model: &Model, lesson_state: &LessonState) {
     let width = wrap_width(area);
     let keys = key_lines(model, lesson_state, width);

@@ -31,7 +31,7 @@ const TOKENS_HEIGHT: u16 = 4;
 const MIN_JOIN_LISTS_HEIGHT: u16 = 7;
 /// The line within the instructions for adding a node on which the join command is drawn, counted from 0.
 const COMMAND_LINE: u16 = 2;
-/// How far the join command is indented within those instructions.
+/// How far the join command is indented within the instructions for adding a node.
 const COMMAND_INDENT: u16 = 3;
 
 /// Draws the files that the selected node has in memory, or a summary if the node runs no tasks.

@@ -175,7 +175,7 @@ fn is_rolling_forward(rotation: &Rotation) -> bool {
 }
 
 struct TaskCount {
-    /// The number of tasks that have the version that they should have.
+    /// The number of tasks that already have the secret's new version, or its old one during a rollback.
     updated: usize,
     total: usize,
 }

@@ -112,8 +112,8 @@ fn draw_readers_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret:
     list::draw(canvas, area, model, ListId::Readers, "Who reads it", note);
 }
 
-/// Lists the copies of the secret whose erasure no worker will confirm. To write them off means that an admin decides
-/// to stop waiting for a confirmation.
+/// Lists the places, such as removed workers, that may still have the secret's value but will never confirm erasing it.
+/// If needed, it shows the shortcut with which an admin stops waiting for that confirmation ("writes them off").
 fn draw_unconfirmed_copies(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret, copy_count: u16) {
     let can_write_off = unconfirmed_copies::needs_write_off(&model.cluster, secret);
     let hint = if can_write_off { "; press . (dot) to write them off" } else { "" };

@@ -85,8 +85,8 @@ fn chains_summary(chains: &[Chain<'_>]) -> Text {
     }
 }
 
-/// Warns if earlier tasks have left files of these secrets that are not erased yet. The list below covers only current
-/// tasks, so it would not show them. Returns the area below.
+/// Warns if ended tasks have left unerased files of the secrets that the Why screen explains. The screen's list covers
+/// only current tasks, so it would not show those files. Returns the area below.
 fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let ScreenId::Why { pairs, .. } = model.screen() else { return area };
     let secret_ids: BTreeSet<&str> = pairs.iter().map(|pair| pair.secret_id.as_str()).collect();

@@ -19,7 +19,7 @@ const GAP: u16 = 3;
 /// The gap that still keeps two headings apart. With a single space between them, they would look like one.
 const NARROW_GAP: u16 = 2;
 const MIN_GAP: u16 = 1;
-/// The maximum number of columns by which a gap is widened if a line that links two cells is drawn in it.
+/// If a table connects its cells with horizontal lines, each gap between columns is widened by at most this much.
 const MAX_EXTRA_GAP_FOR_LINKS: u16 = 6;
 /// When a table is too wide, its last column may be cut down to this width before any column is dropped.
 const MIN_CUT_WIDTH: u16 = 12;

@@ -26,9 +26,9 @@ use crate::widgets::{Border, Column, Text, below, dim, good, line, plain, styled
 /// section.
 const MAX_FINDINGS: usize = 6;
 const MAX_WAITING_DOTS: usize = 4;
-/// The width reserved for the note after each time line, such as `none waiting`.
+/// The width reserved for the note, such as `none waiting`, after the time line of the alerts sent to a receiver.
 const NOTE_WIDTH: usize = 18;
-/// The margins of the table of time lines, and the gaps between its columns.
+/// The total width of the margins and column gaps in the table that has a time line for each receiver of alerts.
 const TIME_LINE_SPACING: usize = 8;
 const MIN_TIME_LINE_WIDTH: usize = 10;
 /// The minimum height of the "Deliveries" section: its title, two time lines and an axis.

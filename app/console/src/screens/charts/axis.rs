@@ -20,7 +20,7 @@ const MIN_PERIOD_WITHOUT_SECONDS_MS: i64 = 15 * 60_000;
 /// If the axis covers at least this much time, its labels show only the date.
 const MIN_PERIOD_WITHOUT_TIMES_MS: i64 = 10 * DAY_MS;
 
-/// Draws the axis into these columns of line `y`.
+/// Draws the labels of a time axis for `period` into these columns of screen line `y`.
 pub fn draw(canvas: &mut Canvas<'_>, columns: Range<u16>, y: u16, period: &Range<i64>) {
     canvas.text((columns.start, y), to_u16(columns.len()), labels(period, columns.len()));
 }

@@ -12,7 +12,7 @@ use crate::widgets::{Border, Column, SafeText, Text, below, dim, line, strong, t
 const MIN_BOX_WIDTH: u16 = 20;
 const MAX_BOX_WIDTH: u16 = 48;
 const ARROW_WIDTH: u16 = 4;
-/// The width of the tree lines, such as `─┬─`, between the label at the root of a fan and its rows.
+/// The width of the lines, such as `─┬─`, that connect the root label of a one-level tree to its rows.
 const BRANCH_WIDTH: u16 = 3;
 
 /// One box in a diagram that shows boxes from left to right with arrows between them.

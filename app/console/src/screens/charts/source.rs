@@ -123,8 +123,8 @@ fn validity_cells(model: &Model, secret: &Secret, track_width: usize) -> Option<
     ])
 }
 
-/// Draws the way of the values as three boxes: the source, the managers and the tasks. Each secret takes up one line
-/// across all three boxes. Returns the area below.
+/// Draws a diagram of three boxes through which secret values travel: the external source, the managers and the tasks.
+/// Each secret takes up one line across all three boxes. Returns the area below.
 fn draw_value_paths(
     canvas: &mut Canvas<'_>,
     area: Rect,

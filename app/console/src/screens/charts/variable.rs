@@ -38,7 +38,7 @@ const MIN_COLUMN_WIDTH: u16 = 4;
 const SCROLL_HINT_WIDTH: u16 = 10;
 /// The lines above the explanation on a screen without environments: the title, a message and a blank line.
 const EMPTY_LIST_HEIGHT: u16 = 3;
-/// The index of the reference environment, and of the first environment whose column can scroll sideways.
+/// The index of the environment, usually production, with which the others are compared. Its column never scrolls.
 const REFERENCE_ENVIRONMENT: usize = 0;
 const FIRST_SCROLLING_ENVIRONMENT: usize = 1;
 

@@ -24,7 +24,7 @@ const COLUMN_DISTANCES: [u16; 4] = [4, 6, 8, 12];
 const MAX_NAME_LINES: u16 = 8;
 /// The distance between columns that are grouped by stack.
 const GROUPED_COLUMN_DISTANCE: usize = 2;
-/// The additional distance between two stacks.
+/// The extra gap in the grant matrix between the service columns of one stack and those of the next.
 const STACK_GAP: usize = 1;
 /// The width that is kept free on the right to count the services that are scrolled out of view.
 const GUTTER_WIDTH: u16 = 12;

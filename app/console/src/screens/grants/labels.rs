@@ -3,21 +3,21 @@
 
 use std::ops::Range;
 
-/// The width that a label needs in addition to the service's name: a corner character that joins the vertical line to
-/// its column, and a space.
+/// The width that a label needs in addition to the service's name: a space, and a corner such as `╭` from which a line
+/// leads down to the service's column.
 pub const CORNER_WIDTH: u16 = 2;
 
 /// A service name that is to be placed above its column in the grant matrix.
 #[derive(Clone, Copy, Debug)]
 pub struct Name {
-    /// The index of the matrix column that the name belongs to.
+    /// The index of this service's column in the grant matrix.
     pub column: usize,
-    /// The x coordinate of that matrix column on the screen.
+    /// The x coordinate on the screen of this service's column in the grant matrix.
     pub x: u16,
     pub width: u16,
 }
 
-/// A name with the position that was chosen for it.
+/// A service's name, with the position that was chosen for it above the grant matrix.
 #[derive(Clone, Copy, Debug)]
 pub struct Label {
     pub name: Name,
@@ -35,13 +35,14 @@ impl Label {
         if self.is_left_of_stem { stem.end.saturating_sub(width)..stem.end } else { stem.start..stem.start + width }
     }
 
-    /// The one cell of each line that the stem occupies. On the label's own line, it holds the corner.
+    /// The x range, one cell wide, of the vertical line that leads from this label down to its column in the grant
+    /// matrix.
     fn stem(self) -> Range<u16> {
         self.name.x..self.name.x + 1
     }
 
-    /// Whether the label lies within the x range `bounds`. `cells` stops at x = 0, so a label that would extend beyond
-    /// the left edge of the screen comes out too short.
+    /// Whether the whole label lies within the x range `bounds`. A label that would extend beyond the left edge of the
+    /// screen is recognized by its length, because `cells()` cuts its range off at x = 0.
     fn fits(self, bounds: &Range<u16>) -> bool {
         let cells = self.cells();
         let is_cut_at_screen_edge = cells.len() != usize::from(self.name.width + CORNER_WIDTH);
@@ -57,7 +58,8 @@ impl Label {
     }
 }
 
-/// Places all names within `bounds`, on at most `levels` lines. Returns `None` if a name does not fit.
+/// Positions the service names above their columns in the grant matrix, within the x range `bounds` and on at most
+/// `levels` lines. Returns `None` if a name does not fit.
 pub fn place_all(mut names: Vec<Name>, bounds: &Range<u16>, levels: u16) -> Option<Vec<Label>> {
     names.sort_by_key(|name| name.x);
     let mut labels: Vec<Label> = Vec::new();
@@ -74,7 +76,8 @@ pub fn place_all(mut names: Vec<Name>, bounds: &Range<u16>, levels: u16) -> Opti
     Some(labels)
 }
 
-/// Like [`place_all`], but skips each name that does not fit together with the names that were accepted before it.
+/// Positions service names above the grant matrix, in the given order. A name is skipped if it does not fit together
+/// with those that were accepted before it.
 pub fn place_as_many_as_fit(names: impl Iterator<Item = Name>, bounds: &Range<u16>, levels: u16) -> Vec<Label> {
     let mut labels: Vec<Label> = Vec::new();
     for name in names {

@@ -33,7 +33,7 @@ struct Row<'a> {
     /// The state of each cell that is not empty, by column index. A cell is empty unless the secret is granted or the
     /// user has marked it to be. An expanded group has no cells, because its secrets have their own rows.
     cells: BTreeMap<usize, CellState>,
-    /// How many services have a cell in this row, but are scrolled out of view to the left or right.
+    /// How many services that are scrolled out of view sideways have a grant, or one marked to be added, in this row.
     hidden_service_count: usize,
 }
 
@@ -260,7 +260,8 @@ fn granted_or_marked_services<'a>(model: &'a Model, secret_id: &'a str) -> impl 
     granted_ids.chain(marked_pairs.map(|pair| &pair.service_id))
 }
 
-/// The name of a row in at most `width` cells. The secrets of a group are indented, and do not repeat its prefix.
+/// Returns the name of a secret or group of secrets, shortened to `width` columns. A secret inside a group is indented,
+/// and omits the name prefix that the group shares.
 fn row_name(model: &Model, secrets: &List, key: &str, width: usize) -> Text {
     let grant_index = &model.screen_cache.grants;
     let tone = if secrets.selected.as_deref() == Some(key) {

@@ -17,7 +17,7 @@ use crate::screens::parts::layout::{first_lines, rows_that_fit, wrap_width};
 use crate::theme::symbol;
 use crate::widgets::{Text, bad, below, dim, key, plain, strong, warning};
 
-/// The height that the panel needs, however small the matrix is.
+/// The minimum height of the side panel next to the grant matrix. It applies even if the matrix is shorter.
 pub const MIN_HEIGHT: u16 = 9;
 const LEGEND_HEIGHT: u16 = 4;
 /// The width of the first of the legend's two columns.

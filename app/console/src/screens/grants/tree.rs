@@ -23,7 +23,7 @@ use crate::widgets::{Column, Text, bad, below, dim, line, names, plain, strong, 
 
 /// The maximum width of the secret's name, and of the column with the names of people.
 const MAX_NAME_WIDTH: usize = 28;
-/// The minimum width of the line that connects one name to the next, including the spaces around it.
+/// The minimum width of the horizontal line after a service or file name, as in `web ── db_password`, with its spaces.
 const CONNECTOR_WIDTH: usize = 4;
 /// The extra width of the line between a file name and its tasks, which is needed for the junction at which it splits.
 const TASK_FORK_WIDTH: usize = 2;
@@ -32,11 +32,11 @@ const TASK_DETAILS_WIDTH: usize = 28;
 
 /// One branch of the tree of readers. It shows either a service with one of its secret files, or some people.
 struct Branch {
-    /// The table cells of each line.
+    /// The table cells of each screen line that this branch of the tree takes up.
     rows: Vec<Vec<Text>>,
-    /// Whether this is a branch of the service that is selected in the matrix.
+    /// Whether this branch of the tree shows the service that is selected in the grant matrix.
     is_selected: bool,
-    /// Whether the branch is drawn with a dashed line, because the access has ended.
+    /// Whether the branch is drawn with a dashed line, because it shows people who can no longer read the secret.
     is_dashed: bool,
 }
 
@@ -163,7 +163,8 @@ impl Widths {
         self.file + CONNECTOR_WIDTH + TASK_FORK_WIDTH
     }
 
-    /// The width of a whole row of a detailed branch, without the root and the trunk.
+    /// The width of a row that shows a service, its secret file and one task, excluding the tree's root and vertical
+    /// line.
     fn total(self) -> usize {
         self.service_column() + self.file_column() + self.task + TASK_DETAILS_WIDTH
     }
@@ -363,8 +364,8 @@ fn trunk_x(root: &Text) -> usize {
     if root.width() == 0 { 0 } else { root.width() + ROOT_RULE_WIDTH }
 }
 
-/// Turns the branches into table rows, by putting the root label and the tree's vertical line in front of each row's
-/// first cell. The lines that lead from the root to the selected service are highlighted.
+/// Turns the branches of a tree into table rows, by putting the `root` label and the tree's vertical line in front of
+/// each row's first cell. The lines from the root to the service that the user has selected are highlighted.
 fn attach_to_trunk(root: &Text, branches: Vec<Branch>) -> Vec<Vec<Text>> {
     let x = trunk_x(root);
     let branch_count = branches.len();

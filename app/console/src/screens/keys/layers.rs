@@ -22,14 +22,15 @@ use crate::widgets::{Border, Text, bad, bar, below, dim, key, line, plain, stron
 
 /// The height of the picture is limited to this many lines for each nested box. More would only add blank lines.
 const MAX_HEIGHT_PER_BOX: u16 = 6;
-/// The lines that are needed besides the boxes: one for the value, and one for the keys of the other versions.
+/// The lines that the picture of nested keys needs besides its boxes: one for the secret's masked value, and one that
+/// lists the encryption keys of the secret's other versions.
 const CONTENT_HEIGHT: u16 = 2;
-/// The minimum height of the details below the boxes.
+/// The minimum height of the details section below the picture of nested encryption keys.
 const MIN_DETAILS_HEIGHT: u16 = 6;
-/// From this width on, the boxes have wider margins, and the other managers can have boxes of their own.
+/// From this width on, the picture of nested keys has wider margins, and can give every manager's disk key a box.
 const MIN_WIDTH_FOR_SIDE_BOXES: u16 = 70;
-/// The other managers' disk keys get boxes of their own only if the picture has this many lines to spare, after the
-/// borders of those boxes.
+/// One manager's disk key is among the nested boxes of keys. The other disk keys get boxes beside it only if this many
+/// lines remain after subtracting the borders of those side boxes.
 const SIDE_BOXES_EXTRA_HEIGHT: u16 = 5;
 const MIN_SIDE_BOX_WIDTH: u16 = 20;
 const MAX_SIDE_BOX_HEIGHT: u16 = 11;
@@ -39,18 +40,18 @@ const SECTION_TITLE_SPACING: usize = 6;
 /// The width in a box's top border that is taken by corners, spaces and the line itself, and so is not available for
 /// the title and the note.
 const BOX_TITLE_SPACING: usize = 10;
-/// The maximum number of dots that stand for the hidden value.
+/// The maximum number of dots that are drawn in place of a secret's value, as in a password field.
 const MAX_VALUE_DOTS: usize = 8;
 
 /// The picture of nested boxes on the Keys screen. Each box is one layer of encryption, that is, one key.
 struct Picture<'a> {
     model: &'a Model,
-    /// The nested layers, from the outside in.
+    /// The encryption keys that are drawn as nested boxes, outermost first. Each key encrypts the one inside it.
     nested_layers: Vec<Layer>,
     /// The disk keys of the other managers. Only one manager's disk key is among the nested boxes, and these are drawn
     /// beside or below it.
     other_disks: Vec<Layer>,
-    /// The row key of the selected box. `None` unless the picture has the focus.
+    /// The list row key that identifies the selected box in this picture of encryption keys. `None` without the focus.
     selected_row_key: Option<&'a str>,
     /// The item that is selected in the list "If this is stolen", while that list has the focus. The layers that a
     /// thief could decrypt with it are drawn in red.
@@ -62,13 +63,12 @@ struct Picture<'a> {
 struct Spacing {
     /// The columns between a border and the content of its box.
     margin: u16,
-    /// Whether the disk keys of the other managers have boxes of their own. Otherwise they are listed together on one
-    /// line.
+    /// Whether every manager's disk key gets a box. If not, only one does, and the others are listed on a single line.
     has_side_boxes: bool,
     /// Whether each box's caption, which says what its key encrypts, is written inside the box. Otherwise it is written
     /// on the bottom border to save a line.
     are_captions_inside: bool,
-    /// The number of lines beyond what the picture needs. They are used as padding.
+    /// The number of lines left over after the nested boxes of keys have got what they need. They become padding.
     spare_lines: u16,
 }
 
@@ -194,8 +194,8 @@ impl<'a> Picture<'a> {
         }
     }
 
-    /// Draws the box and the caption of a layer that has `inner_box_count` boxes inside it. Returns the area that is
-    /// left for those boxes, or for the value.
+    /// Draws the box and the caption of one encryption key (`layer`), which has `inner_box_count` boxes inside it.
+    /// Returns the area that is left for those boxes, or for the secret's masked value.
     fn draw_layer(
         &self,
         canvas: &mut Canvas<'_>,
@@ -257,7 +257,7 @@ impl<'a> Picture<'a> {
             || values::selected_secret(self.model).is_none_or(|secret| stolen::exposes(self.model, theft, secret))
     }
 
-    /// Draws the border of a layer with its name and note. Returns the area inside.
+    /// Draws the border of an encryption key's box, with the key's name and a note. Returns the area inside.
     fn draw_border(&self, canvas: &mut Canvas<'_>, area: Rect, layer: &Layer, name: &str, note: &Note) -> Rect {
         let is_selected = self.selected_row_key == Some(layer.key.as_str());
         let inner = if self.is_opened_by_theft(layer) {
@@ -281,8 +281,8 @@ impl<'a> Picture<'a> {
         inner
     }
 
-    /// Draws the disk keys of the managers that are not part of the nested boxes. Returns the area that is left for
-    /// those boxes.
+    /// Draws the managers' disk keys, except the one that appears among the nested boxes of keys. Returns the area that
+    /// is left for the nested boxes.
     fn draw_other_disks(&self, canvas: &mut Canvas<'_>, area: Rect, spacing: Spacing) -> Rect {
         if self.other_disks.is_empty() {
             return area;
@@ -354,7 +354,7 @@ fn side_box_width(available_width: u16) -> u16 {
     MIN_SIDE_BOX_WIDTH.max(available_width / 4).min(available_width)
 }
 
-/// The symbol of the layer's alert if it has one, and otherwise a key in the layer's colour.
+/// The symbol for an encryption key: that of its problem or ongoing replacement, or else a key icon in its colour.
 fn layer_symbol(layer: &Layer) -> Text {
     match &layer.alert {
         Some(alert) => styled(alert.symbol(), alert.tone()),
@@ -398,7 +398,7 @@ fn side_box_lines(disk: &Layer, width: u16) -> Vec<Text> {
     lines
 }
 
-/// The disk keys of the other managers on one line, with their hostnames if those fit.
+/// Lists managers' disk keys on one line, each as a symbol, with the managers' hostnames if those fit.
 fn disks_in_one_line(disks: &[Layer], width: u16) -> Text {
     let mut with_names = Text::default();
     let mut symbols = Text::default();

@@ -26,7 +26,8 @@ pub fn has_space_for_explanation(area: Rect) -> bool {
     area.height >= MIN_LIST_HEIGHT + BLANK_LINE + EXPLANATION_HEIGHT
 }
 
-/// Draws the list, and the explanation below it. The list gets at least half of the area if it needs that much.
+/// Draws the list "If this is stolen", and below it what the selected theft would expose. The list gets at least half
+/// of the area if it needs that much.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let text_height = match stolen::selected(model) {
         Some(theft) => Explanation::new(model, theft, wrap_width(area)).height(),

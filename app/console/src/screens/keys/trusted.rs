@@ -18,7 +18,7 @@ use crate::widgets::{Text, below, dim, line, plain, strong, styled, to_u16};
 const HOUR_MS: i64 = time::DAY_MS / 24;
 /// The longest remaining time that the bars can show. It is the lifetime of a root certificate.
 const LONGEST_MS: i64 = 20 * 365 * time::DAY_MS;
-/// The labels of the axis, with the times that they stand for.
+/// The labels of the axis that shows the time left until a certificate or token expires, each with its milliseconds.
 const TICKS: &[(&str, i64)] = &[
     ("1 week", 7 * time::DAY_MS),
     ("1 month", 30 * time::DAY_MS),
@@ -54,7 +54,7 @@ struct Branch {
 struct Scale {
     /// The column at which the bars begin.
     x: u16,
-    /// The width of a bar for [`LONGEST_MS`].
+    /// The width of the longest possible bar, which means that a certificate is valid for another [`LONGEST_MS`].
     width: u16,
 }
 
@@ -219,7 +219,8 @@ fn token_branch(model: &Model, key: &str, tree_prefix: &str) -> Option<Branch> {
     })
 }
 
-/// Draws one row: its name, its remark, and its remaining time, with a bar if there is a scale.
+/// Draws the row of one certificate or join token: its name, a remark, and the time until it expires. With a `scale`,
+/// that time is also drawn as a bar.
 fn draw_branch(canvas: &mut Canvas<'_>, area: Rect, model: &Model, branch: Branch, scale: Option<Scale>) {
     let name_width = name_column_width(area);
     canvas.text((area.x + MARGIN, area.y), name_width - GAP, branch.name);

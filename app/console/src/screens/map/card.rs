@@ -42,7 +42,7 @@ const LINE_SPACING: usize = 4;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ListedFiles {
     None,
-    /// The files of the selected secret.
+    /// Below each task, lists only its files of the secret that the user has selected.
     OfSelectedSecret,
     /// All files of the tasks that have the selected secret.
     OfTasksWithSelectedSecret,
@@ -64,7 +64,7 @@ pub fn preferred_height(context: &DrawContext<'_>, node: &Node) -> u16 {
     to_u16(height_with_all_files(context, &tasks)).saturating_add(FRAME_HEIGHT).max(MIN_HEIGHT)
 }
 
-/// The highest level of detail that fits into the worker's card, if the card has this height.
+/// Decides which secret files the worker's box (card) can list below its tasks if it is `card_height` lines high.
 pub fn listed_files_that_fit(context: &DrawContext<'_>, node: &Node, card_height: u16) -> ListedFiles {
     let tasks = tasks_on(context.model, &node.id, context.selected_secret_files.as_ref());
     // The highlighted tasks, which have or had the selected secret, come first.
@@ -447,7 +447,7 @@ fn task_with_selected_files(
     lines
 }
 
-/// A line for each of the task's files that belong to other secrets, and that are in memory or being erased.
+/// Returns a line for each of the task's files that is in memory or being erased, except those of the selected secret.
 fn other_file_lines(context: &DrawContext<'_>, task: &MapTask<'_>, width: u16) -> Vec<Line> {
     let Some(task) = find_task(context, task) else { return Vec::new() };
     let mut lines = Vec::new();

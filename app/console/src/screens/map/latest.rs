@@ -129,8 +129,8 @@ fn describe_run(model: &Model, run: &[&AuditRecord]) -> Text {
     }
 }
 
-/// Whether this run of similar records may really be longer. That is so if it includes the oldest record that the
-/// console has loaded, and older records exist.
+/// Whether this series of similar audit records may continue among records that the console has not loaded. That is so
+/// if it includes the oldest loaded record, and older records exist.
 fn may_continue_in_unloaded_records(model: &Model, run: &[&AuditRecord]) -> bool {
     let (Some(oldest_loaded), Some(oldest_in_run)) = (model.records().next(), run.last()) else { return false };
     oldest_loaded.sequence > 1 && oldest_loaded.sequence == oldest_in_run.sequence

@@ -49,7 +49,7 @@ const TABS_WIDTH: u16 = 36;
 
 /// Other screens show a map of their secret below their own content, if they have at least this much space left.
 const MIN_EMBEDDED_SIZE: Size = Size::new(80, 13);
-/// Like [`MIN_SPACIOUS_HEIGHT`], but for a map that is embedded in another screen.
+/// A map that is drawn below another screen's content gets padding and more detail if it has at least this many lines.
 const MIN_SPACIOUS_EMBEDDED_HEIGHT: u16 = 19;
 /// If there are more workers than this, an embedded map shows only those that have the secret.
 const MAX_EMBEDDED_WORKERS: usize = 4;

@@ -27,7 +27,7 @@ const MAX_NAMES_MEASURED: usize = 60;
 const ROW_PADDING: usize = 9;
 const MIN_COLUMN_WIDTH: u16 = 23;
 const MAX_COLUMN_WIDTH: u16 = 44;
-/// The width of the labels in the details, such as `granted to`.
+/// The width of the labels, such as `granted to`, in the details of the secret that is selected beside the map.
 const LABEL_WIDTH: usize = 11;
 const MAX_VERSIONS: usize = 3;
 /// The height of the selected secret's details: the title, the versions, a separating line and three fields.

@@ -27,7 +27,7 @@ use crate::widgets::{Border, Text, accent, bad, dim, line, plain, strong, to_u16
 const FRAME_HEIGHT: u16 = 2 * BORDER + 1;
 /// The height of a box with a single line for its services.
 const MIN_BOX_HEIGHT: u16 = FRAME_HEIGHT + 1;
-/// The width of the arrow from a worker to the box.
+/// The width of the arrow on the map from a worker to the box of the Docker Swarm into which it syncs secrets.
 const ARROW_WIDTH: u16 = 2;
 /// If a Swarm's box is at least this wide, a service's line describes its tasks in words instead of as `×3`.
 const MIN_WIDTH_FOR_TASK_DETAILS: usize = 60;
@@ -332,8 +332,8 @@ fn detailed_service_lines(context: &DrawContext<'_>, users: &[SwarmServiceUse<'_
 }
 
 /// Builds a Swarm service's line for a box that has no room to list its secrets. `users` has one entry for each secret
-/// version that the service uses. If one of an unselected secret must be erased, the line warns about that. Otherwise
-/// it shows the versions of the selected secret, or the number of tasks if the service has none of those.
+/// version that the service uses. The line warns if a version of some unselected secret must be erased. Otherwise it
+/// shows the service's versions of the selected secret or, if it has none, its number of tasks.
 fn compact_service_line(context: &DrawContext<'_>, users: &[SwarmServiceUse<'_>], width: usize) -> Line {
     let view = &context.model.cluster;
     let left = service_name(context, &users[0]);

@@ -45,11 +45,12 @@ const TILE_NAME_HEIGHT: u16 = 1;
 /// other files, and a blank line.
 const MAX_TILE_HEIGHT: u16 = 5;
 
-/// What the caller needs to know about the drawn workers to add the lines from the leader and the Docker Swarms.
+/// Where the workers were drawn on the map. The caller needs this to draw the Docker Swarms beside them, and the lines
+/// that lead to them from the leader.
 pub struct WorkersLayout {
     pub height: u16,
     pub shows_tasks: bool,
-    /// Where the connections from the leader end.
+    /// The points above the workers at which the lines drawn from the leader end.
     pub endpoints: Vec<Endpoint>,
     /// The id of the rightmost worker. `None` if the workers are drawn as a grid instead of a single row.
     pub rightmost_worker_id: Option<String>,

@@ -25,8 +25,8 @@ use crate::operations::form::{Field, Input, PathUse};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, styled, to_u16, wrap};
 
-/// A multiple-choice field of the form lists its options on separate rows only if that leaves this many lines for the
-/// plan. This value applies while the field has the focus.
+/// While a multiple-choice field has the focus, it gives each option its own row only if this many lines remain for the
+/// plan, the description of what the operation will do.
 const PLAN_HEIGHT_WHILE_CHOOSING: u16 = 8;
 /// Like `PLAN_HEIGHT_WHILE_CHOOSING`, but for a multiple-choice field that does not have the focus.
 const PLAN_HEIGHT: u16 = 18;
@@ -173,9 +173,9 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
     area.bottom()
 }
 
-/// Returns how many lines of an overlong plan are shown before the user scrolls. `summary_len` is the number of lines
-/// before the details. Only a few details are included, because hundreds of names would push the verdict far away from
-/// the summary.
+/// Returns how many lines of an operation's plan are shown before the user scrolls, if it does not all fit. The plan
+/// has `summary_len` lines of summary, then details such as object names. Only a few of those are included, so that the
+/// verdict on whether the operation can go ahead stays near the summary.
 fn height_before_scrolling(summary_len: usize, max_height: usize) -> usize {
     let details_fit = summary_len + MIN_INITIAL_DETAILS <= max_height;
     let details_len = if details_fit { MAX_INITIAL_DETAILS } else { 0 };

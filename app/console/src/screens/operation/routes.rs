@@ -10,11 +10,11 @@ use crate::widgets::{Text, accent, bad, dim, heading, names, plain, strong, styl
 
 /// The maximum number of lines that the diagram spends on grants that the operation does not change.
 const MAX_UNCHANGED_LINES: usize = 3;
-/// The minimum width of the horizontal line between two columns of the diagram, including the spaces around it.
+/// The minimum width of the horizontal line between two columns in the diagram of grants, with the spaces around it.
 const WIRE_WIDTH: usize = 5;
-/// The extra width of the wire after a secret, for the junction at which it splits into several grants.
+/// The extra width of the line after a secret's name, for the `┬` at which it splits into one line for each grant.
 const JUNCTION_WIDTH: usize = 1;
-/// The width of the end of that wire, from the junction on: `┬── `.
+/// The width of `┬── `, which ends the line from a secret's name to its first service in the diagram of grants.
 const BRANCH_WIDTH: usize = 4;
 /// The minimum width of the diagram's last column, which shows the workers and a note such as `taken away`.
 const MIN_WORKERS_WIDTH: usize = "12 workers  taken away".len();
@@ -109,7 +109,7 @@ fn secret_label(route: &Route) -> Text {
     strong(&route.secret) + plain(version)
 }
 
-/// The colour of the line that leads from a secret to a service in the diagram of grants. A route is one such grant.
+/// The colour of a grant's line in the diagram of grants, which shows whether it is added, removed or unchanged.
 fn wire_tone(route: &Route) -> Tone {
     match route.change {
         RouteChange::Unchanged => Tone::Line,

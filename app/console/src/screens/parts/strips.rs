@@ -27,7 +27,8 @@ pub struct Group {
     rows: Range<usize>,
 }
 
-/// One screen line with a symbol for each of `rows`. A group that is too large for one line has several strips.
+/// One screen line that shows a range of list rows, such as tasks, as one symbol each. If a group of rows, such as the
+/// tasks on one worker, is too large for one line, it has several strips.
 #[derive(Debug, PartialEq, Eq)]
 struct Strip {
     group_name: String,
@@ -53,15 +54,15 @@ pub struct StripStyle<'a> {
     pub title: &'a str,
     pub legend: Text,
     pub symbol: &'a dyn Fn(&str) -> Text,
-    /// How urgently a row needs attention. `None` if it needs none.
+    /// Returns how urgently the list row with this key needs attention, or `None` if it needs none.
     pub urgency: &'a dyn Fn(&str) -> Option<Urgency>,
-    /// Describes a row in words. Each line of symbols is followed by the description of its selected row, or else of
-    /// its most urgent row.
+    /// Describes the list row with this key in words. Each line of symbols ends with one such description: that of the
+    /// selected row if its symbol is on the line, or else that of the line's most urgent row.
     pub note: &'a dyn Fn(&str) -> Text,
 }
 
 impl StripStyle<'_> {
-    /// The first of the most urgent rows. `None` if no row needs attention.
+    /// Returns the key of the row that most urgently needs attention, the first in a tie. `None` if no row needs any.
     fn most_urgent<'k>(&self, keys: &'k [String]) -> Option<&'k String> {
         for urgency in [Urgency::High, Urgency::Low] {
             if let Some(key) = keys.iter().find(|key| (self.urgency)(key) == Some(urgency)) {
@@ -83,7 +84,7 @@ impl Strips {
         Self { id, lines: split_into_strips(groups, symbols_per_line.into()), name_width }
     }
 
-    /// The number of lines of all strips, without the heading.
+    /// The number of screen lines that the list's symbols take up, without the heading.
     pub fn height(&self) -> u16 {
         to_u16(self.lines.len())
     }
@@ -123,7 +124,8 @@ impl Strips {
 }
 
 impl Strip {
-    /// Draws the symbols from column `x` on, followed by the note, and highlights the symbol of the selected row.
+    /// Draws one symbol for each list row on this line from column `x` on, followed by a description of one of those
+    /// rows. Highlights the symbol of the selected row.
     fn draw(&self, canvas: &mut Canvas<'_>, area: Rect, x: u16, list: &List, style: &StripStyle<'_>) {
         let keys = &list.keys[self.rows.clone()];
         let symbols = keys.iter().fold(Text::default(), |symbols, key| symbols + (style.symbol)(key));

@@ -7,7 +7,7 @@ use crate::rows::lists::services::swarm::columns;
 use crate::screens::Canvas;
 use crate::widgets::{Text, dim, table};
 
-/// The height that the table asks for. An empty table is not drawn.
+/// The height that the table of a Docker Swarm's services asks for. An empty table is not drawn.
 pub fn height(rows: &[Vec<Text>]) -> Height {
     let preferred = if rows.is_empty() { 0 } else { table_height(rows.len()) };
     Height::between(table_height(1), preferred)

@@ -23,17 +23,17 @@ const MAX_EARLIER_WIDTH: u16 = 16;
 /// left of them.
 pub struct Window {
     pub indexes: RangeInclusive<u64>,
-    /// The x coordinate at which the bar for the earlier entries begins.
+    /// The x coordinate of the short bar that condenses all Raft log entries too old to be drawn one by one.
     pub earlier_bar_x: u16,
-    /// The width of the bar for the earlier entries. It is 0 if the whole log fits into the window.
+    /// The width of the bar that condenses the older Raft log entries. It is 0 if every entry is drawn on its own.
     pub earlier_bar_width: u16,
     /// The horizontal distance from the start of one drawn entry to the start of the next.
     cell_distance: u16,
 }
 
 impl Window {
-    /// Builds a window that ends with the newest entry. If the selected entry is too old to be in it, the window moves
-    /// back in steps of half its size until it contains that entry.
+    /// Chooses the range of Raft log entries to draw one by one. It ends with the newest entry, but moves back in steps
+    /// of half its size if that is needed to include the selected entry.
     pub fn new(x: u16, width: u16, newest_index: u64, selected_index: u64) -> Self {
         let cell_width = if width >= MIN_WIDTH_FOR_WIDE_CELLS { 2 } else { 1 };
         let cell_distance = cell_width + CELL_GAP;

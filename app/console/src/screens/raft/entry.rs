@@ -59,7 +59,7 @@ fn stores_value(record: &AuditRecord) -> bool {
     record.outcome == "ok" && matches!(record.action.as_str(), "secret.create" | "secret.rotate")
 }
 
-/// Says that the value in an entry is encrypted, with more detail if that fits.
+/// Says that the secret value in a Raft log entry is encrypted, with more detail if that fits.
 fn encryption_note(width: usize) -> Text {
     let long_text = "the value is encrypted with its own key, and each manager also encrypts its log; ";
     let key_hint = key("3") + dim(" shows the keys");

@@ -29,12 +29,12 @@ const MAX_ELECTIONS: u16 = 4;
 const MIN_NAME_WIDTH: u16 = 7;
 const MAX_NAME_WIDTH: u16 = 22;
 
-/// The height with only the title, a line for each manager, and the latest election.
+/// The height of the "Leaders" section with only its title, a line for each manager, and one for the latest election.
 fn compact_height(manager_count: u16) -> u16 {
     TITLE_HEIGHT + manager_count + 1
 }
 
-/// The number of lines that the section can make use of.
+/// The preferred height of the "Leaders" section, which shows who was the Raft leader when.
 pub fn height(model: &Model, manager_count: u16, is_spacious: bool) -> u16 {
     let term_count = to_u16(history::leader_terms(&model.cluster).len());
     if term_count == 0 {

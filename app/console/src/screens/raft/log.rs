@@ -32,7 +32,7 @@ const ARROW_HEIGHT: u16 = 1;
 /// The height of the line with a manager's name and its log. The manager's role and the remarks go below it.
 const LOG_LINE_HEIGHT: u16 = 1;
 
-/// How many lines each manager gets.
+/// How many screen lines each manager gets in the picture of the Raft logs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Density {
     Spacious,
@@ -59,7 +59,7 @@ impl Density {
         if self == Self::Spacious { 2 } else { 1 }
     }
 
-    /// The height of the whole section.
+    /// The height of the section that shows the managers' Raft logs, including its title, headings and legend.
     pub fn section_height(self, manager_count: u16) -> u16 {
         let fixed_height = TITLE_HEIGHT + self.gap_below_title() + HEADER_HEIGHT + self.footer_height();
         manager_count.saturating_mul(self.lines_per_manager()).saturating_add(fixed_height)

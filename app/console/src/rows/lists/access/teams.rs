@@ -122,7 +122,7 @@ struct Branch<'a> {
 
 enum Leaf<'a> {
     Secret(&'a str),
-    /// Stands for this many secrets whose names do not fit into the tree.
+    /// A line in a tree of secrets that gives only the number of secrets that are too many to list by name.
     Count(usize),
 }
 
@@ -223,7 +223,8 @@ fn unused_branch<'a>(model: &'a Model, team: &Team) -> Option<Branch<'a>> {
     Some(Branch { label: "no service", leaves })
 }
 
-/// Draws the branches with one line for each leaf, aligned in three columns: service, secret and rights.
+/// Draws a tree of services and their secrets, with a line for each secret and three columns: the service, the secret,
+/// and whether `scope` allows changing it or only reading it.
 fn branch_lines(branches: &[Branch<'_>], scope: AccessScope<'_>) -> Vec<Text> {
     let label_width = branches.iter().map(|branch| branch.label.len()).max().unwrap_or(0);
     let name_width = branches.iter().flat_map(|branch| &branch.leaves).map(name_length).max().unwrap_or(0);

@@ -195,7 +195,7 @@ pub fn counts(view: &ClusterView, states: &SecretIndex, secret_id: &str) -> File
     counts
 }
 
-/// A file on the map, with its state.
+/// A secret file of a task, with the state in which the cluster map shows it.
 #[derive(Clone, Copy, Debug)]
 pub struct File<'a> {
     pub file_record: &'a FileRecord,

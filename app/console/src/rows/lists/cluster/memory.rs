@@ -27,7 +27,7 @@ use crate::widgets::{Column, SafeText, Text, dim, plain};
 /// If more secrets than this are in memory, the list groups them by name prefix. This is also the maximum number of
 /// groups. With more groups, grouping does not help, so the secrets are listed one by one after all.
 const ROWS_MAX: usize = 60;
-/// The maximum number of secrets that are listed above the groups because they are being rotated or erased.
+/// When the list groups secrets by name prefix, up to this many that are being rotated or erased get their own rows.
 const ABOVE_GROUPS_MAX: usize = 8;
 /// A secret with at most this many files gets one symbol per file in the `FILES` column.
 const DOTS_MAX: usize = 7;
@@ -107,7 +107,8 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
-/// Returns the ids of the secrets that are in memory only inside the files of templates.
+/// Returns the ids of the secrets that workers have only as values inserted into template files, not as their own
+/// files.
 fn only_in_templates(model: &Model) -> BTreeSet<String> {
     let insertions = model.cluster.insertions.values().filter(|insertion| secrets::may_be_in_memory(insertion));
     let secret_ids = insertions.map(|insertion| &insertion.secret_id);

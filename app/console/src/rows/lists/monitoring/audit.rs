@@ -54,7 +54,7 @@ pub static AUDIT: Description = Description {
 
 /// The list collapses a run of records with the same actor, action and outcome into one row if it is this long.
 const SIMILAR_RUN_MIN: usize = 4;
-/// The maximum time between two consecutive records of such a run.
+/// Similar audit records are collapsed into one row only if each follows the previous one within this time.
 const SIMILAR_RUN_GAP_MS: i64 = 60_000;
 /// The maximum number of related audit records that are listed in the details of a row.
 const RECORDS_LISTED: usize = 20;
@@ -166,7 +166,8 @@ fn searchable_fields(model: &Model, record: &AuditRecord) -> Fields {
     fields
 }
 
-/// Lists the records of the current view, newest first. With a filter, it lists at most `max_rows` matches.
+/// Lists the audit records of the kind that the user has chosen (changes, everything or refused calls), newest first.
+/// With a filter, it lists at most `max_rows` matches.
 fn set_rows(model: &Model, _: ListId, list: &mut List, max_rows: usize) {
     let search = Search::new(list.filter.text(), model.now_ms);
     let max_rows = if list.filter.is_empty() { usize::MAX } else { max_rows };
@@ -186,7 +187,7 @@ fn set_rows(model: &Model, _: ListId, list: &mut List, max_rows: usize) {
     list.set_keys(keys, records_in_view(model).count());
 }
 
-/// Returns the records of the current view, newest first.
+/// Returns the audit records of the kind that the user has chosen (changes, everything or refused calls), newest first.
 fn records_in_view(model: &Model) -> impl Iterator<Item = &AuditRecord> {
     model.records().rev().filter(|record| is_in_view(model, record))
 }

@@ -45,8 +45,8 @@ pub static HOLDERS: Description = Description {
 
 /// The row key of the step that tells the operator to delete the backups that contain the leaked value.
 const DELETE_BACKUPS_KEY: &str = "backups";
-/// A holder's title is long if it exceeds this length or a quarter of the screen's width. `HoldersLayout` drops columns
-/// to make room for long titles.
+/// The label of a service or runner that had the leaked value counts as long if it exceeds this length or a quarter of
+/// the screen's width. `HoldersLayout` then drops columns to make room for it.
 const SHORT_TITLE_MAX: usize = 30;
 /// The positions of the `TIMELINE` and `WHERE` columns in the table of those who had the leaked value.
 const TIME_LINE_COLUMN: usize = 1;
@@ -305,7 +305,7 @@ pub struct StepRow<'a> {
     pub title: String,
     pub text: String,
     pub step: Option<&'a Step>,
-    /// The follow-up job that the row shows. It is set exactly when `step` is `None`.
+    /// Extra work for the operator after a leak, such as deleting backups. It is set exactly when `step` is `None`.
     pub remainder: Option<FollowUp>,
 }
 
@@ -330,8 +330,8 @@ impl StepRow<'_> {
         self.step.is_some_and(|step| step.is_done)
     }
 
-    /// Returns the symbol for the state of this step. An open step gets a warning if the operator has a command to run,
-    /// and a waiting symbol if it has no command.
+    /// Returns the symbol for the state of this step in closing a leak. An unfinished step gets a warning if the
+    /// operator has a command to run for it, and otherwise a waiting symbol.
     fn symbol(&self) -> Text {
         // A row without a step is a follow-up job, which is always open and has a command.
         let Some(step) = self.step else { return warning(symbol::WARNING) };
@@ -385,7 +385,7 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     rows
 }
 
-/// Returns a step that tells the operator to delete the backups that still contain the value, if there are any.
+/// Returns a step that tells the operator to delete the backups that still contain the leaked value, if there are any.
 fn delete_backups_step(model: &Model, exposure: &Exposure) -> Option<FollowUp> {
     let backups = exposure.remaining_backups();
     if backups.is_empty() {
@@ -418,8 +418,7 @@ fn new_value_step(model: &Model, name: &str) -> Option<FollowUp> {
     })
 }
 
-/// Returns a step that tells the operator to check the services that had the value and are now failing, if there are
-/// any.
+/// Returns a step that tells the operator to check the services that had the leaked value and are now failing, if any.
 fn failed_services_step(model: &Model, exposure: &Exposure) -> Option<FollowUp> {
     let view = &model.cluster;
     let mut failures = Vec::new();
@@ -445,7 +444,7 @@ pub fn selected_step(model: &Model) -> Option<StepRow<'_>> {
     step_rows(model).into_iter().find(|row| row.key == key)
 }
 
-/// Returns the key of the first step that is not done, or of the first step if all are done.
+/// Returns the row key of the first unfinished step in closing the leak, or of the first step if all are done.
 fn first_open_step(model: &Model) -> Option<String> {
     let rows = step_rows(model);
     let index = rows.iter().position(|row| !row.is_done()).unwrap_or(0);
@@ -472,8 +471,8 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     }
 }
 
-/// Returns the command of the selected step. If the selected step has no command, returns that of the next step to
-/// take.
+/// Returns the command that carries out the selected step in closing the leak. If that step has no command, returns the
+/// command of the next step to take.
 fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
     match selected_step(model) {
         Some(StepRow { remainder: Some(remainder), .. }) => Some(remainder.command),
@@ -482,7 +481,7 @@ fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
     }
 }
 
-/// Returns the selected step, but only while the list of steps has the focus.
+/// Returns the selected step in closing a leak, but only while the list of those steps has the focus.
 fn focused_step(model: &Model) -> Option<&Step> {
     if model.focused_list() != ListId::LeakSteps {
         return None;
@@ -490,8 +489,8 @@ fn focused_step(model: &Model) -> Option<&Step> {
     selected_step(model)?.step
 }
 
-/// Returns a page that restarts all services that the selected step names. Returns `None` if there are fewer than two,
-/// or if the list of steps does not have the focus.
+/// If the selected step in closing a leak restarts two or more services, returns the page on which the user confirms
+/// those restarts. Returns `None` otherwise, or if the list of steps does not have the focus.
 pub fn restart_page(model: &Model) -> Option<Page> {
     let services = &focused_step(model)?.services_to_restart;
     if services.len() <= 1 {
@@ -507,7 +506,7 @@ pub fn sql_statement(model: &Model) -> Option<String> {
     if step.sql.is_empty() { None } else { Some(step.sql.clone()) }
 }
 
-/// Explains the selected row, which is either a step of the analysis (`row.step`) or a follow-up job (`row.remainder`).
+/// Explains the selected step in closing a leak: whether it is done, and how to carry it out.
 fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
     let row = selected_step(model)?;
     let state = if row.is_done() { "done" } else { "open" };

@@ -23,7 +23,7 @@ const SECRETS_PER_FOLD_MIN: usize = 4;
 /// If grouping by name prefix still leaves more rows than this, the names have too little in common, and the secrets
 /// are listed without groups.
 const ROWS_MAX: usize = 2_000;
-/// Inside an open group, each name repeats the group's prefix. A prefix longer than this is shown as an ellipsis.
+/// When a group of secrets with a common name prefix is expanded, their names show a prefix longer than this as `…`.
 const REPEATED_PREFIX_MAX: usize = 18;
 const INDENT: &str = "  ";
 
@@ -61,7 +61,8 @@ pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
 /// One row in a list of secrets that is grouped by name prefix. The numbers are positions in the list of all secrets,
 /// sorted by name.
 enum Part<'a> {
-    /// A group of the secrets in this range. Their names all begin with the given lower-case prefix.
+    /// One row for the secrets at these positions in the list sorted by name. They all begin with the lower-case
+    /// prefix.
     Fold(&'a str, Range<usize>),
     Secret(usize),
 }
@@ -129,8 +130,8 @@ impl RowBuilder<'_> {
         }
     }
 
-    /// Adds the row of the fold for the secrets in `range` and, if the fold is open, the rows inside it. The fold is
-    /// recorded in `list.prefixes`, and is opened if it contains the selected secret.
+    /// Adds the row, such as `prod.*`, for the group of secrets in `range` and, if it is expanded, the rows inside it.
+    /// The group is recorded in `list.prefixes`, and is expanded if it contains the selected secret.
     fn add_fold(&mut self, prefix: &str, range: Range<usize>, depth: usize) {
         let secrets = &self.model.secrets;
         let ids = &secrets.ids[range.clone()];
@@ -164,7 +165,8 @@ impl RowBuilder<'_> {
     }
 }
 
-/// Sums up the states, files and due dates of the secrets in a fold.
+/// Sums up the states, files and due dates of the secrets in `range`, for the one row that stands for their name
+/// prefix.
 fn summarize_fold(model: &Model, prefix: &str, range: Range<usize>) -> PrefixFold {
     let entries = &model.secrets.entries()[range.clone()];
     // Label the group with the longest prefix that its names share. `prefix` is in lower case, so take the spelling
@@ -200,7 +202,7 @@ pub fn selected_fold(model: &Model) -> Option<&PrefixFold> {
     find_fold(model, model.selected(ListId::Secrets)?)
 }
 
-/// Returns the innermost open fold that contains the name, with its row key.
+/// Among the expanded groups of secrets whose prefix matches `name`, returns the innermost one, with its row key.
 pub fn enclosing_fold<'a>(model: &'a Model, name: &str) -> Option<(&'a String, &'a PrefixFold)> {
     find_open_fold(model, name, usize::MAX)
 }
@@ -219,7 +221,7 @@ fn find_open_fold<'a>(model: &'a Model, name: &str, depth_limit: usize) -> Optio
         .find(|(_, fold)| fold.depth < depth_limit)
 }
 
-/// Returns the ids of the secrets in the fold with this row key, or none if the row is not a fold.
+/// If this is the row key of a group such as `prod.*`, returns the ids of the secrets with that prefix. Otherwise none.
 pub fn secret_ids_in_fold<'a>(model: &'a Model, key: &'a str) -> impl Iterator<Item = &'a String> {
     let prefix = group_name(key);
     prefix.into_iter().flat_map(|prefix| model.secrets.ids_with_prefix(prefix))
@@ -240,7 +242,7 @@ pub fn secret_indent(model: &Model, fold: Option<&PrefixFold>) -> Text {
     }
 }
 
-/// Splits a name into the fold's prefix and the rest. A long prefix is replaced by an ellipsis.
+/// Splits a secret's name into the prefix of its group (`fold`) and the rest. A long prefix is replaced by an ellipsis.
 pub fn split_name<'a>(name: &'a str, fold: &PrefixFold) -> (String, &'a str) {
     let (prefix, suffix) = name.split_at_checked(fold.text.len()).unwrap_or(("", name));
     let short_prefix = if prefix.len() > REPEATED_PREFIX_MAX { symbol::MORE.to_string() } else { prefix.to_owned() };
@@ -251,7 +253,7 @@ fn indent(depth: usize) -> Text {
     INDENT.repeat(depth).into()
 }
 
-/// Returns the size of the fold, such as `244 secrets`, or `244+ secrets` while secrets are still being loaded.
+/// Returns the size of a group of secrets, such as `244 secrets`, or `244+ secrets` while some are still being loaded.
 pub fn count_text(model: &Model, fold: &PrefixFold) -> String {
     format!("{}{} secrets", format::number(fold.count), if is_loading(model) { "+" } else { "" })
 }

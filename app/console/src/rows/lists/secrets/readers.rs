@@ -74,12 +74,12 @@ impl Reader<'_> {
         format!("{}/{task_id}/{}{swarm_suffix}", self.service.id, self.grant.target)
     }
 
-    /// Whether both readers belong to the same service, and get the secret under the same file name.
+    /// Whether both consumers of a secret, such as two tasks, have the same service and the same file name for it.
     pub fn has_same_file(&self, other: &Self) -> bool {
         self.service.id == other.service.id && self.grant.target == other.grant.target
     }
 
-    /// Finds the task's file for this reader's grant.
+    /// Finds the task's secret file that has the file name given in `self.grant`.
     fn file_in<'t>(&self, task: &'t Task) -> Option<&'t SecretFile> {
         task.files.iter().find(|file| file.target == self.grant.target)
     }
@@ -141,7 +141,7 @@ pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
     }
 }
 
-/// Builds a table with one row for each reader, in which the tasks branch off their file.
+/// Builds a table with a row for each task that gets the secret. Tree lines connect each file name to its tasks.
 fn tree_table<'a>(model: &'a Model, readers: &[Reader<'a>]) -> Table<'a> {
     let layout = TreeLayout::of(readers);
     // The file name and the task share one column, so that a tree line can be drawn from the file to its tasks.
@@ -163,7 +163,7 @@ fn tree_table<'a>(model: &'a Model, readers: &[Reader<'a>]) -> Table<'a> {
     )
 }
 
-/// Builds a table with one row for each file, which sums up the readers of that file.
+/// Builds a table with one row for each service and file name under which the secret is granted, summing up its tasks.
 fn summary_table<'a>(model: &'a Model, secret: &'a Secret, readers: &[Reader<'a>]) -> Table<'a> {
     let mut columns = vec![
         Column::new("SERVICE"),
@@ -187,7 +187,7 @@ fn summary_table<'a>(model: &'a Model, secret: &'a Secret, readers: &[Reader<'a>
     )
 }
 
-/// Builds the row that sums up the readers of one file.
+/// Builds the row that sums up the tasks (`readers`) of one service that get the secret under the same file name.
 fn summary_cells(model: &Model, secret: &Secret, readers: &[Reader<'_>], shows_file: bool) -> Vec<Text> {
     let Reader { service, grant, .. } = readers[0];
     let name = names::shortened(format::service_name(service), usize::from(model.size.width) * 2 / 5);
@@ -207,7 +207,8 @@ fn summary_cells(model: &Model, secret: &Secret, readers: &[Reader<'_>], shows_f
 struct TreeLayout {
     /// The width of the longest file name, or of the column heading above the file names if that is wider.
     file_width: usize,
-    /// Whether some service has a long name, so that other texts have to be shorter.
+    /// Whether some service in the table has a long name, so that task names and delivery states have to be
+    /// abbreviated.
     has_long_name: bool,
 }
 
@@ -227,12 +228,13 @@ impl TreeLayout {
 #[derive(Clone, Copy)]
 struct TreePosition {
     is_first_of_service: bool,
-    /// The index among the readers of the same file.
+    /// The row's index among the tasks of one service that get the secret under the same file name.
     index: usize,
     is_last_of_file: bool,
 }
 
-/// Pairs each reader with its position in the tree. The readers must be sorted by service and file.
+/// Pairs each consumer of a secret, usually a task, with its position in the tree of services, files and tasks.
+/// `readers` must be sorted by service and file name.
 fn with_positions<'a>(readers: &[Reader<'a>]) -> Vec<(Reader<'a>, TreePosition)> {
     let mut positioned = Vec::new();
     for service_readers in readers.chunk_by(|a, b| a.service.id == b.service.id) {
@@ -247,7 +249,8 @@ fn with_positions<'a>(readers: &[Reader<'a>]) -> Vec<(Reader<'a>, TreePosition)>
     positioned
 }
 
-/// Builds a reader's row in the tree. What several rows have in common is shown only in the first of them.
+/// Builds the row for one consumer of a secret, usually a task. The names of its service and file are shown only in the
+/// first row that has them.
 fn reader_cells(model: &Model, reader: &Reader<'_>, position: TreePosition, layout: TreeLayout) -> Vec<Cell> {
     let service_name = format::service_name(reader.service);
     let grant = reader.grant;
@@ -337,14 +340,14 @@ pub fn worker_text(model: &Model, task: &Task) -> Text {
 
 /// The texts that describe the delivery of a file to a task.
 pub struct Delivery {
-    /// The version with a symbol for its state, or what is wrong.
+    /// The secret's version with a symbol for whether its delivery is verified, or a problem such as `revoked`.
     pub state: Text,
-    /// The explanation of that symbol, such as the time at which the file was verified.
+    /// Whether the file's delivery is verified, in words, and on a wide screen when. Empty if `state` shows a problem.
     verification: Text,
 }
 
 impl Delivery {
-    /// Describes how far the reader's secret file has been delivered to `task`.
+    /// Describes whether `task` has received and verified the secret file that `reader.grant` gives it.
     pub fn of(model: &Model, reader: &Reader<'_>, task: &Task) -> Self {
         let view = &model.cluster;
         let Some(file) = reader.file_in(task) else {

@@ -31,7 +31,7 @@ pub static TASKS: Description = Description {
 /// How far a task has got in a rotation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum TaskProgress {
-    /// The task has the version that every task should get.
+    /// The task has the secret's new version, or its old one during a rollback.
     Updated,
     Changing,
     /// The task still has the version that is being replaced.
@@ -142,7 +142,7 @@ fn rotation_on_screen(model: &Model) -> Option<&Rotation> {
     }
 }
 
-/// What one row of the table shows.
+/// One task with its progress in a rotation, shown as a row on the rotation's screen.
 struct RotatingTask<'a> {
     rotation: &'a Rotation,
     task: &'a Task,

@@ -49,7 +49,8 @@ impl<'a, 'model> Matcher<'a, 'model> {
         self.filter.passes(|field, word| self.has_word(id, entry, field, word))
     }
 
-    /// Whether the secret has the word in the named field, or in any of the default fields if `field` is `None`.
+    /// Whether the secret matches one `word` of the user's filter in the named field, such as `state`. If `field` is
+    /// `None`, its name, labels, source, state and the names of its services are searched.
     fn has_word(&self, id: &str, entry: &Entry, field: Option<&str>, word: &str) -> bool {
         if entry.fields.matches(field, word) {
             return true;
@@ -64,7 +65,7 @@ impl<'a, 'model> Matcher<'a, 'model> {
         }
     }
 
-    /// Whether the secret is granted to a service that has the word in its name.
+    /// Whether the secret is granted to a service whose name contains `word`, a word from the user's filter.
     fn is_used_by(&self, id: &str, entry: &Entry, word: &str) -> bool {
         entry.is_granted && self.granted_ids[word].contains(id)
     }
@@ -74,7 +75,7 @@ fn state_contains(entry: &Entry, word: &str) -> bool {
     secret::secret_status(entry.state).label.contains(word)
 }
 
-/// Returns the ids of the secrets that are granted to a service with the word in its name.
+/// Returns the ids of the secrets that are granted to a service whose name contains `word`.
 fn granted_to_services_named<'a>(model: &'a Model, word: &str) -> BTreeSet<&'a str> {
     let specs = model.cluster.services.values().filter_map(|service| service.spec.as_ref());
     let matching_specs = specs.filter(|spec| spec.name.to_lowercase().contains(word));

@@ -47,7 +47,7 @@ pub static SOURCES: Description = Description {
     ..Description::new(table)
 };
 
-/// The maximum number of recent checks that the details of a source chart.
+/// The details of an external source have a bar chart of its recent checks for new values, with at most this many bars.
 const MAX_CHECKS: usize = 36;
 /// The maximum number of secrets that the details of a source list.
 const SECRETS_LISTED_MAX: usize = 20;
@@ -55,7 +55,8 @@ const SECRETS_LISTED_MAX: usize = 20;
 /// fetched that version.
 const SAME_CHECK_MS: i64 = 60_000;
 
-/// For each source, stores in the screen cache which secrets get their values from it, and how soon it is queried.
+/// For each external source, such as Vault, caches which secrets get their values from it, the shortest interval at
+/// which it is polled, and when the next of those secrets is due for automatic renewal.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     for (id, entry) in model.secrets.iter() {
         let Origin::Source(follow) = &entry.origin else { continue };

@@ -103,9 +103,9 @@ fn missing_count(index: &Environments, reference: &str) -> usize {
 /// Whether a variable has the same value in other environments. The console never sees the values themselves, so it
 /// relies on their lengths and on the duplicates that the leader has reported.
 pub enum Comparison<'a> {
-    /// The leader has found the same password or key in these secrets.
+    /// The leader has found that these secrets, in other environments, have the same value as the one being compared.
     Equal(Vec<&'a Secret>),
-    /// The value differs from those in all other environments, as its length shows.
+    /// The variable's value has a different length than in every other environment, so it cannot be the same.
     Different,
     Unknown,
 }
@@ -128,7 +128,7 @@ impl<'a> Comparison<'a> {
     }
 }
 
-/// Returns the id of the variable's secret in each environment that has it.
+/// Returns the ids of the secrets, such as `prod.DATABASE_URL`, that hold this variable, one for each environment.
 fn secret_ids<'a>(model: &'a Model, variable: &str) -> btree_map::Values<'a, String, String> {
     model.screen_cache.environments.variables.get(variable).map(BTreeMap::values).unwrap_or_default()
 }

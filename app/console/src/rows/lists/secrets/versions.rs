@@ -178,7 +178,7 @@ struct VersionUsage {
     pinning_services: Vec<String>,
     /// The number of files whose erasure is not confirmed yet.
     pending_erasures: usize,
-    /// What remains of the value, if the version is revoked or destroyed.
+    /// Where the secret's value is still stored or awaits erasure, if this version is revoked or destroyed.
     erasure: ErasureStatus,
 }
 
@@ -363,8 +363,8 @@ struct CopyRow {
     location: Text,
 }
 
-/// Builds the table of a secret's copies whose erasure no worker will confirm. They are followed by the suspect
-/// machines, which may have any value that existed before a certain time.
+/// Builds the table of the places that may have a secret's value but will not confirm erasing it. It ends with machines
+/// that may have any old value, such as a former manager that has not deleted its data.
 pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
     let view = &model.cluster;
     let mut rows = Vec::new();

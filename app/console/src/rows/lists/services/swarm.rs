@@ -16,8 +16,8 @@ pub fn version_text(view: &ClusterView, copy: &FileRecord) -> Text {
     FileState::in_swarm(view, copy).symbol() + plain(format!(" v{}", copy.version))
 }
 
-/// Returns the note beside a Swarm service's value: that it should be erased, why the service has no newer one, or
-/// just that it is not verified.
+/// Returns the note beside the secret version that a Docker Swarm service has: that it should be erased, why the
+/// service has no newer version, or just that wardroom cannot verify it.
 pub fn caveat(view: &ClusterView, user: &SwarmServiceUse<'_>) -> Text {
     match FileState::in_swarm(view, user.file_record) {
         FileState::MustBeErased if !user.service.problem.is_empty() => bad(&user.service.problem),
@@ -50,7 +50,7 @@ pub fn sync_task_state(task: &Task) -> Text {
     }
 }
 
-/// Returns the columns for [`rows`].
+/// Returns the columns of the table that shows which secret versions the services of a Docker Swarm use.
 pub fn columns() -> [Column; 5] {
     [
         Column::new("SWARM SERVICE"),

@@ -34,7 +34,8 @@ pub static WHY: Description = Description {
 /// secret's file, the row has only the steps that concern the service.
 pub struct Chain<'a> {
     view: &'a ClusterView,
-    /// The key of the row, `PAIR_INDEX/TASK_ID/FILE`. For a service in a Docker Swarm, its name is appended.
+    /// The row key. `PAIR_INDEX/TASK_ID/FILE` consists of `pair_index`, the task's id and the secret's file name. For a
+    /// service in a Docker Swarm, the service's name is appended.
     pub key: String,
     /// The Why screen can explain several pairs of a service and a secret at once. This is the index of this row's
     /// pair.
@@ -43,14 +44,15 @@ pub struct Chain<'a> {
     pub secret: &'a str,
     /// The name of the task, or of the service if there is no task.
     pub name: String,
-    /// The steps with their results. Those that concern the whole service come before those that concern the task.
+    /// The steps by which a secret gets from its grant to a program, each with its result. Steps that concern the whole
+    /// service come before those that concern the task.
     pub links: Vec<&'a Link>,
-    /// If the secret goes into a Docker Swarm, the first step that wardroom cannot verify itself and knows only from
-    /// Docker's reports.
+    /// If the secret is synced into a Docker Swarm, the first step of its delivery that wardroom cannot verify itself
+    /// and knows only from Docker's reports.
     unverified_from: Option<Step>,
 }
 
-/// The objects that a row's key, `PAIR_INDEX/TASK_ID/FILE`, refers to.
+/// A parsed row key of the Why screen. `pair_index` says which of the screen's pairs of a service and a secret it is.
 struct RowKey<'a> {
     pair_index: usize,
     /// Empty if the row is about a whole service, or about a service in a Docker Swarm.
@@ -65,12 +67,13 @@ impl<'a> RowKey<'a> {
 }
 
 impl Chain<'_> {
-    /// Returns the text of a step, with hostnames in place of node ids.
+    /// Describes one step (`link`) in the delivery of a secret to a task, with hostnames in place of node ids.
     pub fn text(&self, link: &Link) -> String {
         format::with_hostnames(self.view, &link.text)
     }
 
-    /// Like [`Self::text`], but for the file of a process it gives only the path that the process sees.
+    /// Like [`Self::text`], but names a secret file only by the path that its program sees, not by its path on the
+    /// host.
     pub fn text_without_host_path(&self, link: &Link) -> String {
         format::with_hostnames(self.view, link.text_without_host_path.as_ref().unwrap_or(&link.text))
     }
@@ -90,7 +93,7 @@ impl Chain<'_> {
         self.unverified_from.is_some_and(|step| link.step >= step)
     }
 
-    /// Returns the command that solves the chain's problem, or shows more about it.
+    /// Returns the command that fixes or investigates the step at which the secret's delivery has a problem, if any.
     pub fn fix(&self) -> Option<String> {
         let command = &self.problem()?.command;
         if command.is_empty() { None } else { Some(command.clone()) }
@@ -212,7 +215,7 @@ fn chain_row(chain: Chain<'_>) -> Row<'_> {
     Row::new(chain.key, format!("{} {}", chain.name, chain.secret)).with_problem_flag(has_problem)
 }
 
-/// For each column of the Why screen after the task's name, the delivery steps that the column covers.
+/// The Why screen traces a secret from its grant to a program. These are the steps that each of its columns sums up.
 const STEPS_BY_COLUMN: [&[Step]; 5] =
     [&[Step::Grant], &[Step::Version], &[Step::Assignment], &[Step::Delivery, Step::File, Step::Digest], &[Step::Read]];
 
@@ -249,7 +252,7 @@ fn link_cell(chain: &Chain<'_>, link: &Link) -> Text {
     }
 }
 
-/// Selects the service, the secret and the task of the row.
+/// Stores in `row` the service, the secret and the task that this row of the Why screen is about.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     let ScreenId::Why { pairs, .. } = model.screen() else { return };
     let Some(RowKey { pair_index, task_id }) = RowKey::parse(row.key) else { return };

@@ -1,4 +1,5 @@
-//! Describes the list of the current and recent key changes, each with the nodes that have applied it.
+//! Describes the list of running and recent replacements of the root CA or of disk keys, each with the nodes that have
+//! switched to the new one.
 
 use wardroom_view::key_changes::{self, KeyChange, NodeProgress, key_changes};
 use wardroom_view::time;
@@ -41,7 +42,7 @@ fn progress_cell(change: &KeyChange) -> Cell {
     (bar(done, total, BAR_WIDTH, tone) + plain(format!("  {done} of {total}"))).by_number(done)
 }
 
-/// Shows the progress of the first node that has not applied the change yet.
+/// Shows the progress of the first node that has not yet switched to the new root CA or disk key.
 fn first_pending_node(change: &KeyChange) -> Text {
     match change.nodes.iter().find(|node| !node.is_done()) {
         Some(node) => dim(node_progress_text(node)),

@@ -57,14 +57,14 @@ pub const VERSION: &str = "secret/chosen";
 /// A disk key that is younger than this is shown as just created, without an age.
 const JUST_CREATED_MS: i64 = 60_000;
 
-/// Which key of the hierarchy a layer stands for.
+/// Which key this is among the nested encryption keys that protect a secret's value.
 #[derive(PartialEq, Eq)]
 pub enum LayerKind {
     Unlock,
     Disk {
         node_id: String,
     },
-    /// All disk keys of a Docker Swarm, which does not report them.
+    /// One entry for the disk keys of all managers in a Docker Swarm, because Docker reports nothing about these keys.
     SwarmDisks,
     Master,
     Version,
@@ -101,7 +101,7 @@ pub struct Layer {
     /// For a disk key, the manager that has it.
     pub hostname: Option<String>,
     pub name: String,
-    /// The colour that distinguishes this layer from the others.
+    /// The colour that distinguishes this encryption key's box from those of the other keys.
     pub tone: Tone,
     pub note: Note,
     pub purpose: String,
@@ -116,7 +116,7 @@ pub struct Layer {
 #[derive(Default)]
 pub struct Note {
     pub summary: String,
-    /// Follows the summary where there is enough space.
+    /// A longer explanation that is appended to `summary` if there is enough space.
     detail: Option<String>,
 }
 
@@ -197,7 +197,8 @@ impl Layer {
     }
 }
 
-/// Returns all layers, from the outermost to the innermost, with one disk key for each manager.
+/// Returns the encryption keys that protect a secret's value, from the unlock key down to the key of its version, with
+/// one disk key for each manager.
 pub fn all(model: &Model) -> Vec<Layer> {
     let mut layers = vec![unlock_key(model)];
     if !Capabilities::of(&model.cluster).reports_disk_keys {
@@ -211,7 +212,8 @@ pub fn all(model: &Model) -> Vec<Layer> {
     layers
 }
 
-/// Builds the outermost layer. It is marked as broken while some manager's disk can be read without the unlock key.
+/// Describes the unlock key, the outermost layer of encryption. It is drawn as broken while some manager's disk can be
+/// read without it.
 fn unlock_key(model: &Model) -> Layer {
     let view = &model.cluster;
     let has_master_key = Capabilities::of(view).has_master_key;
@@ -311,7 +313,8 @@ fn disk_alert(model: &Model, manager: &ManagerKeyInfo<'_>) -> Option<Alert> {
     Some(Alert::Warning(warning.to_owned()))
 }
 
-/// Builds the layer of encryption for the master key. It counts the version keys only once all secrets are loaded.
+/// Describes the master key, which encrypts the key of each secret version. The description gives the number of those
+/// keys only once the console has loaded all secrets.
 fn master_key(model: &Model) -> Layer {
     let has_all_secrets = model.cluster.left_out.all == 0;
     let purpose = if has_all_secrets {

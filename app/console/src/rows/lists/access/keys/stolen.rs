@@ -93,8 +93,8 @@ pub fn exposes(model: &Model, theft: &Theft, secret: &Secret) -> bool {
     }
 }
 
-/// Returns the first command to run against this theft, which the user opens with the key `f`. Returns `None` if there
-/// is no such command, or if the user cannot run it: that takes an admin and a console that is not read-only.
+/// Returns the command for the first countermeasure to this possible theft, which the user opens with the key `f`.
+/// Returns `None` if there is no such command, or if the user is not an admin or the console is read-only.
 pub fn first_step<'a>(model: &Model, theft: &'a Theft) -> Option<&'a str> {
     // A user without an operator account, such as root on a manager, is an admin.
     let is_admin = model.current_operator().is_none_or(|myself| myself.role() == OperatorRole::Admin);
@@ -148,7 +148,7 @@ fn format_secret_count(count: usize, with_noun: bool) -> String {
     if with_noun { format::count(count, "secret") } else { format::number(count) }
 }
 
-/// Draws the exposed share of the cluster's `total` secrets. It draws nothing if the share is unknown.
+/// Draws a bar for how many of the cluster's `total` secrets a thief could read. It is empty if that is unknown.
 fn exposure_bar(opens: Opens, total: usize) -> Text {
     match exposed_count(opens, total) {
         Some(count) => bar(count as u64, total as u64, BAR_WIDTH, exposure_tone(opens)),
@@ -156,7 +156,7 @@ fn exposure_bar(opens: Opens, total: usize) -> Text {
     }
 }
 
-/// Returns the number by which a theft sorts. An unknown exposure counts as the worst case.
+/// Returns the number of secrets that a theft would expose, for sorting. If it is unknown, all `total` secrets count.
 fn sort_value(opens: Opens, total: usize) -> usize {
     exposed_count(opens, total).unwrap_or(total)
 }

@@ -28,9 +28,8 @@ pub static CHANGES: Description = Description {
     ..Description::new(table)
 };
 
-/// Keeps the selection on the newest change in the Raft log, until the user selects some other entry.
-///
-/// `screen_cache` is being built to replace `model.screen_cache`. `set_rows` selects the entry that is stored in it.
+/// Keeps the selection on the newest change in the Raft log, until the user selects some other entry. The index to
+/// select goes into `screen_cache`, which will replace `model.screen_cache`; `set_rows` then selects it.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let newest = newest_change(model);
     let previously_followed = model.screen_cache.auto_selected_log_index;
@@ -43,10 +42,9 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 }
 
-/// Returns the index of the log entry that the selection should follow.
-///
-/// If entries cannot be committed because there is no leader, this is the last of them. Otherwise it is the newest
-/// change. Routine entries, such as a worker's confirmation of a delivery, are skipped unless there are no others.
+/// Returns the index of the Raft log entry to select automatically. Without a leader, that is the last uncommitted
+/// entry, if any. Otherwise it is the newest entry that is not routine, as a worker's confirmation of a delivery is, or
+/// simply the newest entry if all are routine.
 fn newest_change(model: &Model) -> u64 {
     let logs = Logs::of(&model.cluster);
     if logs.newest > logs.committed && model.cluster.leader().is_none() {

@@ -106,7 +106,8 @@ fn lacks_entries(model: &Model, manager: &Manager<'_>) -> bool {
 
 /// How far a manager's log reaches, compared with the longest log in the cluster.
 pub struct LogPosition {
-    /// The last index that the manager is known to have. `None` if nothing is known about its log.
+    /// The index of the last Raft log entry that the manager is known to have. `None` if nothing is known about its
+    /// log.
     pub stored: Option<u64>,
     /// The highest index that any manager has.
     pub last: u64,

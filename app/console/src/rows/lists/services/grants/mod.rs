@@ -200,8 +200,8 @@ fn granted_service_ids(model: &Model) -> BTreeSet<&String> {
     secrets.iter().filter_map(|secret| model.screen_cache.grants.services.get(&secret.id)).flatten().collect()
 }
 
-/// Returns the id of the first service that was granted the secret in the selected row. The selection starts in that
-/// column, because in a wide matrix the grant would otherwise often be out of view.
+/// Returns the id of the leftmost service in the grant matrix that has a grant in the selected row. The selection
+/// starts in that column, because in a wide matrix the grant would otherwise often be out of view.
 fn first_granted_service(model: &Model) -> Option<String> {
     let granted_ids = granted_service_ids(model);
     services_table(model).rows().into_iter().map(|row| row.key.into_owned()).find(|id| granted_ids.contains(id))
@@ -348,7 +348,8 @@ fn secret_row<'a>(model: &Model, secret: &'a Secret) -> Row<'a> {
         .labels(Some(&secret.labels))
 }
 
-/// Selects the service and the secret of the selected cell, whichever axis has the focus.
+/// Stores in `row` the service and the secret of the grant matrix's selected cell. Its column and its row are selected
+/// in two separate lists, so both are read, whichever has the focus.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     row.service = model.selected(ListId::Matrix).and_then(|id| model.cluster.services.get(id));
     row.secret = model.selected(ListId::MatrixSecrets).and_then(|id| model.cluster.secrets.get(id));
