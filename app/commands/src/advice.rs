@@ -24,9 +24,9 @@ const SOCKET_ONLY_COMMANDS: [&str; 7] =
 pub struct Advice {
     /// The options as they are typed in a shell, such as `--context prod`.
     options: String,
-    /// Whether the options only work with this user's bundle, the file that holds their client certificate and key.
+    /// Whether the selected cluster is reached with this user's bundle, the file with their client certificate and key.
     needs_bundle: bool,
-    /// Whether the options name the socket of a manager on this machine.
+    /// Whether the user has selected the cluster by the socket of a manager on this machine.
     is_socket: bool,
     commands: &'static [Command],
 }

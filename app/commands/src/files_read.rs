@@ -26,7 +26,7 @@ thread_local! {
 pub struct FilesRead(BTreeMap<PathBuf, u64>);
 
 impl FilesRead {
-    /// Returns a file whose content differs between this record and the `later` one.
+    /// Returns a file that had different content when it was read for `self` than when it was read for `later`.
     pub fn find_changed(&self, later: &Self) -> Option<&Path> {
         for (path, digest) in &self.0 {
             if later.0.get(path).is_some_and(|later_digest| later_digest != digest) {

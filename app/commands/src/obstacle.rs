@@ -55,7 +55,7 @@ pub fn with_default_hint(report: Report) -> Report {
     }
 }
 
-/// Returns the noun of the commands that manage this kind of object.
+/// Returns the first word of the commands for this kind of object, such as `secret` in `secret ls`.
 fn noun(kind: ObjectKind) -> &'static str {
     if kind == ObjectKind::Receiver { "alert" } else { kind.label() }
 }
@@ -180,7 +180,8 @@ fn in_use_hint(kind: ObjectKind, name: &str, users: &[String]) -> String {
     format!("first run {}{others}", commands.join(" and "))
 }
 
-/// Returns the command that stops `user` from using the object.
+/// Returns a command line that makes `user` stop using the object `name`. The user is a secret if the object is a
+/// source, an operator if it is a team, and otherwise a service.
 fn release_command(kind: ObjectKind, name: &str, user: &str) -> String {
     match kind {
         ObjectKind::Source => format!("`wardroom secret update --rotate-off {user}`"),

@@ -57,7 +57,7 @@ impl fmt::Display for Addition {
     }
 }
 
-/// Returns what an editor has probably added to the value.
+/// Returns what an editor has probably added to a secret value: a byte order mark, UTF-16 encoding or a final newline.
 pub fn additions(value: &[u8]) -> Vec<Addition> {
     let mut additions = Vec::new();
     match detect_encoding(value) {

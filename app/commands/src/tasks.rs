@@ -23,7 +23,8 @@ pub fn short_id(id: &str) -> &str {
     id.get(..SHORT_ID).unwrap_or(id)
 }
 
-/// Prints the tasks of several services or nodes. `request` resolves one reference to the request for its tasks.
+/// Prints the tasks of the services or nodes that `references` name. `request` builds the request that lists the tasks
+/// of one of them.
 pub async fn print_for_each(
     references: &[String],
     listing: &TaskListing,
@@ -55,7 +56,7 @@ const FILTERS: [&str; 4] = ["id", "name", "node", "desired-state"];
 /// The length of an error in Docker's tables.
 const TRUNCATED_ERROR_CHARS: usize = 30;
 
-/// The information that a row needs in addition to its task.
+/// The cluster data that is needed to filter tasks and to print their table rows.
 struct TaskContext {
     /// The nodes and services.
     view: ClusterView,

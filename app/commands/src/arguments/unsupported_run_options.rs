@@ -12,9 +12,9 @@ use Alternative::{Advice, Docker, Service, ServiceAs};
 #[derive(Clone, Copy, Debug)]
 enum Alternative {
     Advice(&'static str),
-    /// `service create` has an option of the same name.
+    /// `run` lacks the option, but `service create` has one of the same name.
     Service,
-    /// `service create` has an equivalent option with this name.
+    /// `run` lacks the option, but `service create` has an equivalent one with this name.
     ServiceAs(&'static str),
     /// wardroom has no equivalent option, so the user has to call `docker run` directly.
     Docker,

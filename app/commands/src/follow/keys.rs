@@ -48,8 +48,8 @@ pub async fn wait(target: KeyTarget, quiet: bool, session: &mut Session) -> KeyP
     final_progress
 }
 
-/// Prints a line for each manager that has finished between `before` and `now`. On a terminal, also updates the
-/// progress line.
+/// Prints a line for each manager that has switched to the new keys between `before` and `now`. On a terminal, also
+/// updates the progress line.
 fn report_progress(before: &KeyProgress, now: &KeyProgress, session: &mut Session) {
     for manager in now.done() {
         let was_done = before.done().any(|earlier| earlier.node_id == manager.node_id);
@@ -62,8 +62,8 @@ fn report_progress(before: &KeyProgress, now: &KeyProgress, session: &mut Sessio
     }
 }
 
-/// Fails unless every manager has applied the change. If only managers that are down are left, prints a note
-/// instead, because they apply the change when they return. `change_text` describes the change in the error.
+/// Fails unless every manager has switched to the new keys. If all that haven't are down, prints a note instead,
+/// because they switch when they return. `change_text` starts the error message.
 pub fn check(change_text: &str, progress: &KeyProgress, session: &mut Session) -> Result<(), Report> {
     if progress.is_complete() || !session.target.capabilities().reports_disk_keys {
         return Ok(());

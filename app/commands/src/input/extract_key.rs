@@ -9,7 +9,7 @@ use zeroize::Zeroizing;
 /// The format of one kind of code. "Code" is our collective term for unlock keys, their shares, and join tokens.
 pub struct CodeFormat {
     prefix: &'static [u8],
-    /// The number of characters after the prefix.
+    /// The number of characters that follow the fixed prefix of the key, share or token.
     body_length: usize,
 }
 
@@ -20,7 +20,7 @@ pub const JOIN_TOKEN: &[CodeFormat] = &[CodeFormat { prefix: b"SWMTKN-1-", body_
 #[derive(Default)]
 pub struct Extracted {
     pub codes: Vec<SecretBytes>,
-    /// If the text ends in the middle of a code, the byte offset at which that code starts.
+    /// If the text ends in the middle of a key, share or token, the byte offset at which that one starts.
     pub unfinished_at: Option<usize>,
 }
 
@@ -51,13 +51,13 @@ enum Match {
         code: SecretBytes,
         bytes_read: usize,
     },
-    /// The prefix matches, but the text ends before the code does.
+    /// The text starts like a key, share or token, but ends before that is complete.
     Unfinished,
     Mismatch,
 }
 
 impl Match {
-    /// Says how good this match is. If several kinds of code are tried at the same position, the highest rank wins.
+    /// Says how good this match is. If several formats of key, share or token match at one position, the highest wins.
     fn rank(&self) -> u8 {
         match self {
             Self::Complete { .. } => 2,

@@ -16,7 +16,7 @@ const NO_BREAK: char = '\u{a0}';
 // areas. They have no width, and `styled_lines` converts them to `Style` values.
 const CODE_MARK: char = '\u{e000}';
 const STRONG_MARK: char = '\u{e001}';
-/// The mark that ends any style.
+/// The invisible character that we put in rendered text to end a style, such as bold.
 const END_MARK: char = '\u{e002}';
 /// The Unicode plane (a private use area) of the marks that start a link. The two low bytes of such a character hold
 /// the link's destination: the index of the page, and the index of the heading.

@@ -234,8 +234,8 @@ fn keeps_address(add: &AlertAdd, existing: Option<&v1::Receiver>) -> bool {
     existing.is_some_and(|receiver| receiver.kind() == add.kind) && has_setting && !has_address
 }
 
-/// Returns the file to read the address from, or `-` for the prompt. Returns `None` if the address is given as an
-/// option, which is required for a hook.
+/// Returns the file to read an alert receiver's URL from, or `-` for the prompt. Returns `None` if `--url` or
+/// `--program` was given, or if the receiver is a hook, which has a program instead of a URL.
 fn address_file(add: &AlertAdd) -> Option<&Path> {
     if add.url.is_some() || add.program.is_some() || add.kind == ReceiverKind::Hook {
         return None;

@@ -86,7 +86,8 @@ async fn check_faults_allowed(session: &Session) -> Result<(), Report> {
     }
 }
 
-/// Converts the error of a fault request. A cluster that does not know the call is not a demo.
+/// Converts the error of a request to simulate a fault on a node. Only demo clusters implement that call, so "unknown
+/// call" is reported as "not a demo cluster".
 fn fault_error(error: CallError, session: &Session) -> Report {
     if !matches!(error, CallError::UnknownCall(_)) {
         return error.into();

@@ -44,7 +44,8 @@ fn find_obstacle(message: &str, command: &Noun) -> Option<Obstacle> {
     })
 }
 
-/// Parses a line in which a plan refuses a change. The line does not name the kind of object, so `command` provides it.
+/// Parses a line of an error in which a plan says that a name is taken or an object is in use. The line does not say
+/// what kind of object that is, so we take the kind from `command`.
 fn plan_obstacle(line: &str, command: &Noun) -> Option<Obstacle> {
     let kind = match command {
         Noun::Secret(_) => ObjectKind::Secret,
@@ -101,7 +102,8 @@ async fn missing_object_hint(obstacle: &Obstacle, has_hint: bool, command: &Noun
     Some(next_step(obstacle, &HintContext { names, namesake, value: None }))
 }
 
-/// Returns the hint for a `service` command that names an object of `actual_kind` where it expects another kind.
+/// Returns the hint for a `service` command that was given the wrong kind of object, such as a config for `--secret`.
+/// `actual_kind` is the kind that the object really has.
 fn wrong_kind_hint(obstacle: &Obstacle, actual_kind: ObjectKind, command: &Service) -> Option<String> {
     let name = &obstacle.name;
     match (command, obstacle.kind, actual_kind) {
@@ -198,7 +200,8 @@ async fn object_names(kind: ObjectKind, session: &Session) -> Result<Vec<String>
     }
 }
 
-/// Returns the names of the secrets that start with `prefix`, without it. Configs and sources are stored this way.
+/// Lists the secrets whose names start with `prefix`, and returns the rest of each name. For example, the config `app`
+/// is stored as the secret `config/app`, so the prefix `config/` lists all configs.
 async fn names_after_prefix(prefix: &str, session: &Session) -> Result<Vec<String>, Report> {
     let secrets = session.secrets_with_prefix(prefix).await?;
     Ok(secrets.iter().filter_map(|secret| secret.name.strip_prefix(prefix)).map(str::to_owned).collect())

@@ -90,8 +90,8 @@ pub async fn staged(session: &mut Session) -> Result<(), Report> {
     Ok(())
 }
 
-/// Whether the cluster has no secret values to search for. Secrets that are labeled as not sensitive still count.
-/// Otherwise, exempting the last secret would make every scan fail.
+/// Whether the cluster has no secret values at all, in which case `scan` fails. A secret that is labeled as not
+/// sensitive is never searched for, but counts as a value here, so that labeling the last one doesn't break scans.
 fn has_no_values(marks: &v1::ScanResponse) -> bool {
     marks.marks.is_empty() && marks.not_sensitive.is_empty()
 }
@@ -126,8 +126,8 @@ pub fn skip(reason: &str, output: &Output) -> Result<(), Report> {
     Ok(())
 }
 
-/// Searches `targets` or the `staged` files for secret values, and prints the result. `marks` holds a few bits of each
-/// value, by which we recognize candidates. Returns the leaks, and a record of what was and wasn't searched.
+/// Searches `targets`, or the files staged in git, for secret values, and prints the result. `marks` has a few bits
+/// derived from each value, enough to spot possible matches. Returns the leaks, and what was and wasn't searched.
 async fn search(
     marks: &v1::ScanResponse,
     targets: &[String],
@@ -156,8 +156,8 @@ async fn search(
     Ok((leaks, coverage))
 }
 
-/// Starts a thread that searches for passages which may contain a secret value, because they match one of the `marks`.
-/// The thread sends the passages to `sender` in batches.
+/// Starts a thread that searches for passages (runs of bytes) that may contain a secret value, and sends them to
+/// `sender` in batches. It spots them by `marks`, which has a few bits derived from each value.
 fn spawn_search(
     marks: Marks,
     targets: Vec<String>,
@@ -185,8 +185,8 @@ fn spawn_search(
     })
 }
 
-/// Sends each batch of candidate passages to the managers, which say whether they really contain a secret value.
-/// Returns each confirmed leak with the index of its passage, counted across all batches.
+/// Sends each batch of `passages`, the runs of bytes that a scan found suspicious, to the managers, which check them
+/// for secret values. Returns each confirmed leak with the index of its passage, counted across all batches.
 async fn confirmed_leaks(
     mut passages: mpsc::Receiver<Vec<Vec<u8>>>,
     session: &Session,
@@ -214,7 +214,8 @@ async fn show_progress(bytes_searched: &AtomicU64, output: &Output) -> Infallibl
     }
 }
 
-/// Works out where each leak was found. `confirmed` has each leak with the index of its passage.
+/// Works out where each leak was found. `confirmed` pairs each leak with an index into `locations_by_passage`, which
+/// lists the places where each suspicious run of bytes (passage) occurs.
 ///
 /// The search also decodes data, such as base64, so it can find the same value in one file several times. For each
 /// file, we only report the matches that needed the fewest decoding steps.
@@ -248,8 +249,8 @@ fn locate_leaks(confirmed: &[(usize, v1::Leak)], locations_by_passage: &[Vec<Loc
     leaks
 }
 
-/// Fetches the marks: a few bits of each secret value, by which the search recognizes candidates. The managers return
-/// them in response to a scan request without passages.
+/// Fetches the marks: a few bits derived from each secret value, with which a scan can spot possible leaks without
+/// knowing the values. The managers return them in response to an empty scan request.
 async fn fetch_marks(session: &Session) -> Result<v1::ScanResponse, Report> {
     check_passages(Vec::new(), session).await
 }

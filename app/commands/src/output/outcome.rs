@@ -10,8 +10,8 @@ pub enum Outcome {
     Created(Created, String),
     /// The cluster has accepted a change at this Raft index, and is still carrying it out.
     Accepted(u64, Change),
-    /// The token with which a new runner (the worker inside a `run` command) logs in. The token isn't stored anywhere,
-    /// so this is the only chance to show it.
+    /// The token with which a runner, such as a CI job, logs in to fetch secrets. The token isn't stored anywhere, so
+    /// this is the only chance to show it.
     RunnerToken(Confidential),
     /// The secret name and version number of each value that a scan has found.
     Leaks(Vec<(String, u32)>),
@@ -33,8 +33,8 @@ pub enum Change {
         secret_name: String,
         /// The revoked version, or 0 for all versions.
         version: u32,
-        /// If the secret is being shredded, the number of the disk key (DEK) rotation that makes its old ciphertext
-        /// unreadable. 0 for a plain revocation.
+        /// With `--shred`, the number of the rotation of the managers' disk keys that makes old copies of the value on
+        /// their disks unreadable. 0 without `--shred`.
         order: u64,
     },
     Service {

@@ -19,20 +19,20 @@ pub struct Plan {
     pub verb: &'static str,
     /// The name that the user must type to confirm a destructive change.
     pub name: String,
-    /// The kind of object that `name` refers to.
+    /// The kind of object that the plan changes, such as a secret or a service.
     pub kind: Kind,
     /// The objects that are created, changed, restarted, destroyed and kept, with warnings and refusals.
     pub effects: v1::Plan,
     /// Whether the managers have checked the change. Otherwise they may still refuse it.
     pub is_checked: bool,
-    /// Whether the user has yet to type the secret value, so that the plan cannot check it.
+    /// Whether the plan was made without the secret's new value, which the user will only type later.
     pub lacks_value: bool,
     /// If it is already known that the command will fail after making all or part of the change, the error that it will
     /// report.
     pub failure: Option<Report>,
-    /// The files that the plan was made from.
+    /// The input files that the command read to make this plan, each with a digest of its content.
     pub files: FilesRead,
-    /// A warning that applies to every change of this kind.
+    /// A warning that the command itself adds to the plan, such as `a destroyed version cannot be restored`.
     pub caution: Option<String>,
     /// The secrets that get a new value.
     pub rotated: Option<PlannedRotation>,

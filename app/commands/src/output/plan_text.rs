@@ -1,4 +1,4 @@
-//! Formats a plan for both front ends, and joins the plans of several objects.
+//! Formats a plan for the command line and the console, and combines the plans for several objects into one.
 
 use std::collections::BTreeMap;
 
@@ -38,8 +38,9 @@ impl Plan {
         self.format_effects(&v1::Plan { checks: self.all_checks(), ..self.effects.clone() }, view, now_ms)
     }
 
-    /// Formats the plan for the console, with additional `warnings`. The steps of revocations and grants are condensed
-    /// to one line for each action. [`Self::remains`] is left out, because the console draws it separately.
+    /// Formats the plan for the console, with additional `warnings`. Steps that revoke a secret or change which
+    /// services get it are summarized. The places where a revoked value remains are left out; the console draws them
+    /// separately.
     pub fn overview(&self, warnings: &[String], view: &ClusterView, now_ms: i64) -> Overview {
         let mut effects = self.effects.clone();
         effects.checks.extend(warnings.iter().cloned().map(warning));

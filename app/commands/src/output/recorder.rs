@@ -9,7 +9,7 @@ use wardroom_report::Report;
 use super::{Ask, Basis, Frontend, Note, Outcome, Output, Plan, ReviewedCluster, check_runnable};
 use crate::files_read;
 
-/// The most output that is recorded for one run. Anything beyond it is dropped.
+/// The most output that the console keeps from one run of a command. Anything beyond it is dropped.
 const PRINTED_BYTES_MAX: usize = 8 * 1024 * 1024;
 
 /// Which run of a command this is. The console runs a command twice: once for its plan, and again after the user has
@@ -99,7 +99,8 @@ impl Frontend for Recorder {
         self.stage == Stage::Plan
     }
 
-    /// The first run needs the plan to show it, and the second run to compare it with the confirmed one.
+    /// The console runs a command twice: first to show its plan, and then to make the change. The second run needs a
+    /// plan only if there is a confirmed one to compare it with.
     fn needs_plan(&self, _: Ask) -> Result<bool, Report> {
         Ok(matches!(self.stage, Stage::Plan | Stage::Run(Some(_))))
     }

@@ -22,7 +22,7 @@ pub struct PrintedPages {
 }
 
 impl PrintedPages {
-    /// Whether the next page is the whole list.
+    /// Whether the page that is about to be printed is both the first and the last one of the list.
     pub fn is_only_page(&self) -> bool {
         self.is_last && !self.has_started
     }

@@ -18,7 +18,7 @@ const KINDS_FOR_ROTATION_PLAN: &[Kind] =
 /// The data that a plan needs to work out where a revoked value will still exist: the copies on nodes, the backups and
 /// the audit records.
 pub struct Evidence {
-    /// A view of the cluster. To keep it small, it leaves out the secrets that have nothing to report.
+    /// A view of the cluster. To keep it small, it has only the secrets that may need the user's attention.
     pub view: ClusterView,
     /// The audit records, or why they cannot be read. Such an error must not prevent a revocation.
     pub records: Result<Vec<v1::AuditRecord>, Report>,
@@ -164,8 +164,8 @@ impl Session {
         Ok(Box::new(Evidence { view, records }))
     }
 
-    /// Keeps `evidence` so that the plan for the next object can reuse it. This does nothing unless the command only
-    /// makes plans, because a real change would make the evidence outdated.
+    /// Keeps `evidence`, the data about where copies of secret values exist, for the next plan. This does nothing
+    /// unless the command only makes plans, because a real change would make the data outdated.
     pub fn cache_evidence(&self, evidence: Box<Evidence>) {
         if self.only_plans() {
             self.evidence.set(Some(evidence));

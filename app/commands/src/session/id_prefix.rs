@@ -54,7 +54,7 @@ impl ExplainedPrefixes {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&(noun.to_owned(), reference.to_owned()))
     }
 
-    /// Remembers the reference. If it is new and is an id prefix, prints a note with the name of the object.
+    /// If the user selected the object by an id prefix, prints a note with its name, but only once for each prefix.
     pub fn note(&self, selected: &SelectedObject<'_>, output: &Output) {
         let SelectedObject { noun, reference, id, name } = *selected;
         let key = (noun.to_owned(), reference.to_owned());

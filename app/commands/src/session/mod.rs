@@ -83,7 +83,7 @@ impl Session {
         }
     }
 
-    /// Returns whether a call has made a change, and resets that flag.
+    /// Returns whether an API call of this session has changed the cluster, and resets that flag.
     pub fn take_has_changed(&self) -> bool {
         self.has_changed.swap(false, Ordering::Relaxed)
     }
@@ -244,14 +244,15 @@ impl Session {
         self.read_view(kinds, is_summary).await
     }
 
-    /// Like [`Self::view`], but leaves out the secrets that have nothing to report, which keeps the view small.
+    /// Fetches a view of the cluster with objects of these kinds. To keep it small, it has only the secrets that may
+    /// need the user's attention.
     pub async fn summary(&self, kinds: &[Kind]) -> Result<ClusterView, Report> {
         let is_summary = true;
         self.read_view(kinds, is_summary).await
     }
 
-    /// Lists the objects of each kind in turn, and combines them into one view. With `summary`, the managers leave out
-    /// the secrets that have nothing to report. `Kind::Cluster` must come before `Monitoring` and `Teams` in `kinds`.
+    /// Lists the objects of each kind in turn, and combines them into one view. With `summary`, it has only the secrets
+    /// that may need the user's attention. `Kind::Cluster` must come before `Monitoring` and `Teams` in `kinds`.
     async fn read_view(&self, kinds: &[Kind], summary: bool) -> Result<ClusterView, Report> {
         let mut snapshot = v1::Snapshot::default();
         let mut cluster_format = 0;

@@ -106,7 +106,8 @@ pub(super) fn root(inputs: &VerdictInputs<'_>) -> Verdict {
     waiting_for_nodes(inputs, &text)
 }
 
-/// Judges a change of the unlock key. The user must confirm the new key, and every manager must then switch to it.
+/// Returns the verdict on replacing the unlock key. It is done once the user has confirmed that they stored the new
+/// key, and every manager has switched to it.
 pub(super) fn unlock_key(inputs: &VerdictInputs<'_>) -> Verdict {
     let view = inputs.view;
     if !Capabilities::of(view).confirms_unlock_key {

@@ -8,7 +8,7 @@ use wardroom_spec::enum_names;
 use wardroom_view::copies::swarm;
 use wardroom_view::{copies, members, secrets};
 
-/// The most nodes that a text lists by name. For more, it gives their number.
+/// The most nodes that a progress message lists by name. For more, it gives their number.
 const NAMED_HOSTS_MAX: usize = 6;
 
 /// How far one version of a secret has been delivered. The lists name each task with its node, for example

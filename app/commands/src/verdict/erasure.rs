@@ -32,8 +32,8 @@ pub struct Revocation<'a> {
     pub files: Vec<&'a FileRecord>,
     /// Whether the managers have yet to destroy the value.
     awaits_destruction: bool,
-    /// If the value is being shredded, the sequence number of the disk key (DEK) rotation that does so, and how far
-    /// each manager has got with that rotation.
+    /// With `--shred`, the managers also replace their disk encryption keys, which makes old copies of the value
+    /// unreadable. This is the sequence number of that key rotation, and each manager's progress with it.
     pub shredding: Option<(u64, KeyProgress)>,
 }
 
@@ -49,8 +49,8 @@ pub struct FactsFromAuditLog {
 }
 
 impl<'a> Revocation<'a> {
-    /// Reads the progress of a revocation from the view of the cluster. `version` is 0 for all versions. If the value
-    /// is being shredded, `dek_order` is the sequence number of the disk key (DEK) rotation for that, and otherwise 0.
+    /// Reads the progress of a revocation from the view of the cluster. `version` is 0 for all versions. `dek_order` is
+    /// the sequence number of the disk key (DEK) rotation that `--shred` has started, or 0 without `--shred`.
     pub fn of(inputs: &VerdictInputs<'a>, secret_id: &'a str, name: &'a str, version: u32, dek_order: u64) -> Self {
         let view = inputs.view;
         // The value can be in a task's own file, inside an expanded template, or in an unconfirmed copy.
@@ -109,7 +109,7 @@ impl<'a> Revocation<'a> {
     }
 
     /// Returns the overall verdict on the revocation. It combines up to three parts: replacing the managers' disk keys
-    /// (for a shredding), withdrawing credentials, and erasing the value.
+    /// (with `--shred`), disabling credentials such as database accounts, and erasing the value.
     pub(super) fn verdict(&self, inputs: &VerdictInputs<'_>) -> Verdict {
         let revoked = format!("{} is revoked", self.reference());
         let mut unfinished_parts = Vec::new();
@@ -291,11 +291,11 @@ fn awaits_destruction(view: &ClusterView, secret_id: &str, version: u32) -> bool
     })
 }
 
-/// Returns the sequence number of the disk key (DEK) rotation that completes a shredding, and how far each manager has
-/// got with it.
+/// For `secret revoke --shred`, returns the sequence number of the disk key (DEK) rotation that makes old copies of the
+/// value unreadable, and how far each manager has got with it.
 ///
-/// `order` is the number of the rotation that the revocation started. If it is 0, the value isn't being shredded, and
-/// the result is `None`.
+/// `order` is the number of the rotation that the revocation started. It is 0 without `--shred`, and the result is then
+/// `None`.
 fn shredding_progress(view: &ClusterView, secret_id: &str, mut order: u64) -> Option<(u64, KeyProgress)> {
     if order == 0 {
         return None;

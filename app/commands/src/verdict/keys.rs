@@ -11,16 +11,17 @@ use wardroom_spec::enum_names;
 use crate::output::natural_order;
 use crate::time;
 
-/// How long to wait for further progress while at least one unfinished manager is up.
+/// How long to wait for managers to switch to a new encryption key, counted from the last progress. It applies while at
+/// least one of those that haven't switched is up.
 const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to wait if all unfinished managers are down. We still wait briefly, because one of them may just be
-/// restarting.
+/// How long to wait for managers to switch to a new encryption key if all that haven't switched are down. We still wait
+/// briefly, because one of them may just be restarting.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The keys that every manager should have after the change.
+/// The keys that every manager should have after a change of the unlock key or of the disk encryption keys (DEKs).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct KeyTarget {
-    /// The Raft index of the change. A view of the cluster from before this index is ignored.
+    /// The Raft index at which the key change was accepted. Cluster state from before this index is ignored.
     pub index: u64,
     /// The sequence number of the disk key (DEK) rotation that each manager must finish, or 0 if there is none.
     pub dek_order: u64,
@@ -30,16 +31,16 @@ pub struct KeyTarget {
     pub locks: Option<bool>,
 }
 
-/// How far a manager has applied the change.
+/// How far a manager has got with switching to a new unlock key or disk encryption key (DEK).
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Stage {
-    /// The manager finished at this time, in Unix milliseconds; 0 if the time is no longer known.
+    /// The manager finished switching keys at this time, in Unix milliseconds; 0 if the time is no longer known.
     Done(i64),
-    /// The manager has not reported any step of the DEK rotation yet.
+    /// The manager has not yet reported any step of replacing its disk encryption key.
     NotStarted,
-    /// The current step of the DEK rotation, for example `snapshot`.
+    /// The manager is at this step of replacing its disk encryption key, for example `snapshot`.
     Working(String),
-    /// The manager cannot continue, for this reason.
+    /// The manager cannot finish switching keys, for this reason.
     Stuck(String),
     Down,
 }
@@ -54,7 +55,7 @@ pub struct ManagerProgress {
     pub keys: Option<v1::ManagerKeys>,
 }
 
-/// The progress of every manager, sorted by hostname.
+/// How far each manager has got with switching to new encryption keys, sorted by hostname.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KeyProgress(pub Vec<ManagerProgress>);
 
@@ -129,7 +130,7 @@ fn has_target_unlock_key(keys: Option<&v1::ManagerKeys>, target: KeyTarget) -> b
     keys.unlock_key_epoch >= target.unlock_key_epoch && target.locks.is_none_or(|locks| keys.locks == locks)
 }
 
-/// Returns the stage of a manager that has not finished the change, from the status that it has last reported.
+/// Returns how far a manager has got that is still to switch to the new keys, going by its last reported status.
 fn unfinished_stage(view: &ClusterView, node: &v1::Node) -> Stage {
     if view.unreachable_managers.contains_key(&node.id) || node.state() == NodeState::Down {
         return Stage::Down;
@@ -143,17 +144,17 @@ fn unfinished_stage(view: &ClusterView, node: &v1::Node) -> Stage {
 }
 
 impl KeyProgress {
-    /// Returns the managers that have finished.
+    /// Returns the managers that have switched to the new keys.
     pub fn done(&self) -> impl Iterator<Item = &ManagerProgress> {
         self.0.iter().filter(|manager| matches!(manager.stage, Stage::Done(_)))
     }
 
-    /// Returns the managers that have not finished, whether they are up or down.
+    /// Returns the managers that have not switched to the new keys yet, whether they are up or down.
     pub fn pending(&self) -> impl Iterator<Item = &ManagerProgress> {
         self.0.iter().filter(|manager| !matches!(manager.stage, Stage::Done(_)))
     }
 
-    /// Whether every manager has finished. This is false while no manager is known.
+    /// Whether every manager has switched to the new keys. This is false while no manager is known.
     pub fn is_complete(&self) -> bool {
         !self.0.is_empty() && self.pending().next().is_none()
     }
@@ -162,7 +163,7 @@ impl KeyProgress {
         !self.0.is_empty() && self.pending().all(|manager| manager.stage == Stage::Down)
     }
 
-    /// Returns how long to wait for more progress before the change counts as stalled.
+    /// Returns how long to wait for a manager to make progress before the key change counts as stalled.
     pub fn stall_timeout(&self) -> Duration {
         if self.only_down_managers_left() { DOWN_TIMEOUT } else { PROGRESS_TIMEOUT }
     }
@@ -175,7 +176,7 @@ impl KeyProgress {
         clauses.join(", ")
     }
 
-    /// Describes each manager that hasn't finished: how far it is, and which keys it has now.
+    /// Describes each manager that hasn't switched to the new keys yet: how far it is, and which keys it has now.
     pub fn pending_text(&self) -> String {
         self.pending().map(ManagerProgress::detailed_text).collect::<Vec<_>>().join("; ")
     }
@@ -197,7 +198,7 @@ impl ManagerProgress {
         format!("{}: {stage}", self.hostname)
     }
 
-    /// Describes a manager that has finished, with the keys that it now has.
+    /// Describes a manager that has switched to the new keys, such as `manager-1: DEK epoch 2, requires no unlock key`.
     pub fn finished_text(&self) -> String {
         let hostname = &self.hostname;
         match &self.keys {
@@ -206,7 +207,7 @@ impl ManagerProgress {
         }
     }
 
-    /// Describes how far this manager is, and which keys it has. For example,
+    /// Describes how far this manager has got with switching keys, and which keys it has. For example,
     /// `manager-3 is down: DEK epoch 1, requires no unlock key`.
     fn detailed_text(&self) -> String {
         let stage = match &self.stage {

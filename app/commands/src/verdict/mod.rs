@@ -46,7 +46,7 @@ pub struct VerdictInputs<'a> {
 #[derive(Debug)]
 pub struct Verdict {
     pub state: State,
-    /// How far the change is, what it has achieved, or the message of its error.
+    /// A message for the user: the change's progress, its result, or its error.
     pub text: String,
     /// Warnings and remarks, for example that a backup still contains an erased value.
     pub notes: Vec<Note>,

@@ -22,7 +22,7 @@ use crate::output::NoteLevel;
 const SWARM_ROTATION_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// How long we wait for the replaced tasks to stop, and for their workers to confirm that the old value is erased.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(30);
-/// How long to wait for an erasure that is already known to be blocked.
+/// How long to wait for an old value to be erased if we already know that something prevents that.
 const BLOCKED_ERASURE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Returns the verdict on the rotation with this id. If the user has cancelled the rotation, a rollback counts as
@@ -174,8 +174,8 @@ fn current_version_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     text
 }
 
-/// Returns a verdict while the old value's credential still works, or while the old value isn't erased yet. Returns
-/// `None` once both are dealt with. `achieved` says what has succeeded so far, and starts the verdict's text.
+/// Returns a verdict while the value that the rotation replaced still works, for example as a database password, or
+/// isn't erased yet. Otherwise returns `None`. `achieved` says what has succeeded, and starts the verdict's text.
 fn unfinished_cleanup(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achieved: &str) -> Option<Verdict> {
     // The old value isn't erased while its credential still works. So if the credential hasn't been withdrawn yet, we
     // report that, since it is the real cause of the delay.

@@ -19,10 +19,10 @@ const SHORT_HASH: usize = 12;
 
 /// The audit records that a cluster still stores, with the hashes that are needed to verify them.
 pub struct StoredLog {
-    /// The cluster object, which has the head (the newest hash) of each of the two chains. It may have been read
-    /// slightly later than the records.
+    /// The cluster object. It has the newest hash of `recent` and that of `older_operator_changes`, which are separate
+    /// hash chains. It may have been read slightly later than the records.
     pub cluster: Cluster,
-    /// Records about changes by operators that are older than the records in `recent`. The other records from that time
+    /// The records of changes made by operators, from the time before `recent` begins. All other records from that time
     /// have been deleted.
     pub older_operator_changes: Vec<AuditRecord>,
     /// The most recent records. Their sequence numbers have no gaps.
@@ -75,8 +75,8 @@ impl StoredLog {
         Ok(())
     }
 
-    /// Verifies the second hash chain, which links the old records in `earlier`. We recompute its final hash, and
-    /// compare that with the one that the cluster reports.
+    /// Verifies the hash chain of `older_operator_changes`, the old records that are kept after those around them were
+    /// deleted. We recompute the chain's final hash, and compare it with the one that the cluster reports.
     fn check_earlier_changes(&self) -> Result<(), Report> {
         let mut head = self.cluster.earlier_changes_base.clone();
         for record in &self.older_operator_changes {

@@ -53,7 +53,7 @@ pub struct AuditLs {
     pub filters: Vec<String>,
 }
 
-/// The records that the user has selected with `--filter`.
+/// The user's `--filter` for audit records, with the data that is needed to apply it.
 struct RecordFilter {
     filter: requests::Terms,
     /// The cluster's nodes. A filter names a node by its hostname, but a record contains only its id.
@@ -120,8 +120,8 @@ pub async fn list(arguments: &AuditLs, session: &mut Session) -> Result<(), Repo
     Ok(())
 }
 
-/// Lists the records that match the filter. Their hash chain isn't verified, because that would need the records in
-/// between.
+/// Lists the audit records that match the filter. Their hash chain isn't verified, because that would also need the
+/// records that the filter leaves out.
 async fn list_selected(selection: &RecordFilter, session: &mut Session) -> Result<(), Report> {
     let (cluster, mut records) = session.audit_records(selection.filter.request()).await?;
     // Filter again on our side. The request can't express every filter, and older managers ignore the filter in it.
@@ -174,7 +174,7 @@ async fn read_log(session: &Session) -> Result<StoredLog, Report> {
     Ok(StoredLog::new(cluster, records))
 }
 
-/// Returns the Raft index of the answer, and the cluster's newest records in order and without gaps.
+/// Returns the Raft index at which the audit log was read, and its newest records in order and without gaps.
 pub async fn newest_records(session: &Session) -> Result<(u64, Vec<v1::AuditRecord>), Report> {
     let (index, mut records): (_, Vec<v1::AuditRecord>) = session.list(v1::ListRequest::default()).await?;
     records.sort_by_key(|record| record.sequence);

@@ -68,7 +68,8 @@ pub struct BackupContents {
     pub audit_records: u64,
 }
 
-/// Decrypts and verifies a backup with the credential from the options. Passes each current value to `on_value`.
+/// Decrypts and verifies a backup with the passphrase or private key that `options` select. Calls `on_value` with the
+/// current value of each secret in the backup.
 pub fn decrypt(
     options: &CredentialOptions,
     backup: &Path,

@@ -9,7 +9,7 @@ use super::decisions::Finding;
 struct DeliveryCheck {
     name: &'static str,
     ability: Ability,
-    /// The text to show if the test has passed.
+    /// The text to show if this part of the daemon's self-test has passed.
     success: &'static str,
 }
 
@@ -129,8 +129,8 @@ fn ability_finding(self_test: &SelfTest, ability: Ability, success: &str) -> Fin
     }
 }
 
-/// Explains why the daemon skipped one part of its self-test. The daemon gives no reason, so we infer it. If no earlier
-/// part has failed, the skipped part is one that needs root.
+/// Explains why the daemon skipped the part of its self-test that tests `ability`. The daemon gives no reason, so we
+/// infer one: an earlier part has failed, there is no container engine, or the daemon isn't root.
 fn why_not_tried(response: &SelfTestResponse, ability: Ability) -> &'static str {
     if has_failed(response, Ability::Files) {
         "the daemon could not write its test file"

@@ -62,7 +62,7 @@ fn read_variables(path: &Path, input: &Input, problems: &mut Problems) -> Result
     Ok(dotenv::parse(&name, &bytes, DollarMode::Literal, problems))
 }
 
-/// A variable that does not match the template.
+/// A variable of a `.env` file that is missing, empty or weak, or that the template file doesn't list.
 struct Mismatch {
     name: String,
     state: String,

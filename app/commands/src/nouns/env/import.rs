@@ -50,17 +50,17 @@ pub enum DollarChoice {
 enum ImportStep {
     Create,
     Rotate,
-    /// The file has gone back to the value of an earlier version, which has this number.
+    /// The variable has the same value as an earlier version of its secret, which has this number.
     Restore(u32),
-    /// The file has gone back to the value of an earlier version with this number, and that version was revoked or
+    /// The variable has the same value as an earlier version of its secret, which has this number and was revoked or
     /// destroyed.
     RestoreDestroyed(u32),
     /// The secret was rotated or revoked since the last import, so the file's value is not imported.
     KeepNewer(Replaced),
     /// The secret already has the file's value.
     Unchanged,
-    /// The secret's current version, which has this number, already holds the file's value, but an import didn't put it
-    /// there. We only record that the file corresponds to this version.
+    /// The secret's current version, which has this number, already has the variable's value, but wasn't created by an
+    /// import. We only set the label that marks this version as imported.
     LabelAsImported(u32),
     /// The variable is empty in the file, so it is skipped.
     Empty,
@@ -91,7 +91,7 @@ impl ImportStep {
     }
 }
 
-/// A variable of the file, and what the import does with it.
+/// A variable of the `.env` file, and what `env import` does with it.
 struct PlannedImport {
     secret: String,
     value: Zeroizing<String>,
@@ -157,7 +157,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     Ok(())
 }
 
-/// Parses the file, and adds a problem for each variable that cannot become a secret.
+/// Parses a `.env` file, and adds a problem for each variable that cannot become a secret.
 fn parse_variables(import: &EnvImport, file: &str, bytes: &[u8], problems: &mut Problems) -> Vec<Variable> {
     let dollar = match import.dollar {
         None => DollarMode::Refuse,

@@ -39,8 +39,8 @@ pub(super) enum Meaning {
     /// Accept the input as another name for this wardroom command or option. If the current noun has no such command,
     /// the rule is skipped.
     AliasOf(&'static str),
-    /// Refuse the input. To find the best hint, first read the rest of the line as if the user had typed this noun
-    /// instead.
+    /// The word belongs to another tool, like `kubectl`, so refuse the command line. To find the best hint, first read
+    /// the rest of the line as if the user had typed this noun, which may be empty, instead.
     ForeignNoun(&'static str),
     /// Treat the option as `--format json`.
     JsonFlag,
@@ -101,7 +101,8 @@ const WITH_FILE: Scope = In(&["secret create", "secret rotate", "config create",
 /// or without any noun.
 const OF_SECRETS: Scope = In(&["", "secret", "env"]);
 const SERVICE_OPTIONS: Scope = In(&["service create", "service update"]);
-/// A stand-in for the typed text in rules that apply when a command gets more arguments than it accepts.
+/// Marks a row of `FOREIGN_SYNTAX` as the hint for a "too many arguments" error. It goes in the row's `typed` field,
+/// where other rows have a command or option from another tool, and is never displayed.
 pub(super) const SURPLUS_ARGUMENT: &str = "ARGUMENT";
 
 const fn rule(scope: Scope, typed: &'static str, meaning: Meaning) -> ForeignSyntax {

@@ -82,7 +82,7 @@ struct LineTranslator<'a> {
     path: String,
     unread: VecDeque<OsString>,
     translated: Vec<OsString>,
-    /// The position in `translated` after the last word of the command.
+    /// The index in `translated` just after the command's name, such as `secret rm`. Flags are inserted here.
     path_end: usize,
     positionals: Vec<String>,
     /// The ids of wardroom's own flags that we have seen on the line so far.
@@ -90,18 +90,19 @@ struct LineTranslator<'a> {
     /// Another tool's spelling of `--plan`, such as `--dry-run`, if the line contains one. It may come before the
     /// command, so we only insert `--plan` after reading the whole line.
     foreign_dry_run: Option<&'static str>,
-    /// Whether the line contains another tool's spelling of `--yes`. As with `foreign_dry_run`, our own flag is
-    /// inserted after the whole line has been read.
+    /// Whether the line contains another tool's spelling of `--yes`. It may come before the command, so we only insert
+    /// `--yes` after reading the whole line.
     has_foreign_yes: bool,
     /// Whether the verb came before the noun, as in kubectl's `get secrets`.
     is_verb_first: bool,
-    /// The first word that matched a [`Meaning::ForeignNoun`] rule, such as `kubectl` or `ssm`. Such a line is refused.
-    /// We only keep reading it to find a better hint.
+    /// The first word, such as `kubectl` or `ssm`, that shows that the command line was meant for another tool. Such a
+    /// line is refused. We only keep reading it to find a better hint.
     foreign_noun: Option<&'static str>,
 }
 
 impl<'a> LineTranslator<'a> {
-    /// Reads and translates arguments until the line ends, or until the rest has to stay unchanged.
+    /// Rewrites other tools' commands and options in `arguments` to our own. Stops early at arguments that must stay
+    /// unchanged, such as those after `--`.
     fn read_all(parser: &'a clap::Command, arguments: &[OsString]) -> Result<Self, Report> {
         let mut line = LineTranslator {
             root: parser,
@@ -361,8 +362,8 @@ impl<'a> LineTranslator<'a> {
         None
     }
 
-    /// Translates or refuses `typed`, which is another tool's option. `value` is the value that was attached to the
-    /// option, as in `-o=json`. If the rule does neither, the translation ends and clap gets the whole `argument`.
+    /// Translates or refuses `typed`, which is another tool's option, as `meaning` says. `value` is the value that was
+    /// attached to it, as in `-o=json`. If `meaning` doesn't fit here, the translation ends and clap gets `argument`.
     fn apply_option_rule(
         &mut self,
         typed: &'static str,
@@ -403,7 +404,8 @@ impl<'a> LineTranslator<'a> {
         Ok(Flow::Continue)
     }
 
-    /// Returns the error with which a rule refuses `typed`, or `None` if the rule has no hint for the current path.
+    /// Returns the error for `typed`, another tool's command or option that we don't accept. Returns `None` if
+    /// `meaning` offers no hint for the command that has been read so far.
     fn refusal(&self, typed: &str, meaning: Meaning) -> Option<Report> {
         let hint = suggest::hint(&self.path, meaning)?;
         let mut message = not_found_message(&self.path, typed);

@@ -79,7 +79,7 @@ fn reader_json(operator: &v1::Operator, reason: &AccessReason<'_>) -> Value {
     })
 }
 
-/// Returns the operators who could read the current value, but no longer can.
+/// Returns the operators who were once able to read the secret's current value, but have since lost access.
 fn former_readers(view: &ClusterView, secret: &v1::Secret) -> Vec<Reader> {
     let Some(current) = secret.current_version() else { return Vec::new() };
     // An earlier version may have had the same value, so the search starts at the first such version.

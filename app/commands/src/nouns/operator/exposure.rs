@@ -118,8 +118,8 @@ pub async fn note_exposed_values(operators: &[&str], session: &mut Session) -> R
     Ok(())
 }
 
-/// `operator exposure`: lists the current values that the operator may know. With `--rotate`, instead rotates those
-/// that the managers can replace on their own, if there are any.
+/// `operator exposure`: lists the secrets whose current value an operator may still know after losing access. With
+/// `--rotate`, instead rotates those for which the managers can generate or fetch a new value, if there are any.
 pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<(), Report> {
     // We don't need the result. This fails if the cluster keeps no history of removed operators.
     session.monitoring("history of removed operators").await?;
@@ -142,8 +142,8 @@ pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<
     rotate(name, &exposed_values, &replaceable_names, session).await
 }
 
-/// Asks for confirmation, and then rotates the secrets named in `replaceable_names`. These are the ones among
-/// `exposed_values` that the managers can replace on their own. `name` is the operator's name.
+/// Asks for confirmation, and then rotates the secrets in `replaceable_names`. These are the `exposed_values`, which
+/// the operator `name` may still know, for which the managers can generate or fetch a new value.
 async fn rotate(
     name: &str,
     exposed_values: &[ExposedValue],

@@ -10,7 +10,7 @@ use wardroom_view::copies::{self, swarm};
 use crate::output::{Table, natural_order};
 use crate::{object, time};
 
-/// Sorts the rows of one secret by node, task, version and target.
+/// Sorts the records of a secret's files on the workers by node, task, version and file name.
 pub fn sorted(mut file_records: Vec<v1::FileRecord>, view: &ClusterView) -> Vec<v1::FileRecord> {
     file_records.sort_by(|a, b| {
         natural_order(copies::hostname(view, a), copies::hostname(view, b))
@@ -162,8 +162,8 @@ fn receipt(file_record: &v1::FileRecord) -> String {
     }
 }
 
-/// Summarizes what the worker has confirmed about the file. Returns `None` for a failed delivery, for which we show the
-/// worker's own message instead.
+/// Summarizes what the worker has confirmed about writing or erasing a secret's file. Returns `None` for a failed
+/// delivery, for which we show the worker's own message instead.
 fn receipt_label(file_record: &v1::FileRecord) -> Option<&'static str> {
     if file_record.erasure_pending {
         return Some("erasure not confirmed");

@@ -128,8 +128,8 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
     }
 }
 
-/// Returns a message if the secret's retire hook (the program that revokes a key at its provider) hasn't revoked one of
-/// the secret's keys yet. The message names the last open (still valid) key, or else the current version.
+/// For a secret whose values are API keys, returns a message if its retire hook (the program that revokes a key at its
+/// provider) hasn't revoked one yet. It names the last version whose key is still valid, or else the current one.
 pub fn unretired_key_message(secret: &v1::Secret) -> Option<String> {
     let hook = secret.retire_hook.as_ref()?;
     let last_open_key = credentials::of_secret(secret)

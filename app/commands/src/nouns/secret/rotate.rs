@@ -57,7 +57,7 @@ pub struct SecretRollback {
     pub detach: bool,
 }
 
-/// Parses a version number. Accepts both `3` and `v3`, since lists print the latter.
+/// Parses a version number, either as `3` or as `v3`, which is how our output shows it.
 fn version_number(text: &str) -> Result<u32, std::num::ParseIntError> {
     text.trim_start_matches('v').parse().map(std::num::NonZeroU32::get)
 }

@@ -18,12 +18,13 @@ use crate::output::Ask;
 use crate::output::Plan;
 use crate::session::Session;
 
-/// How often we try an update. After this many conflicts, some other program is probably changing the service
-/// continuously, and we give up.
+/// How many times we try to update a service that another client is changing at the same time. After that, the other
+/// client is probably changing it continuously, and we give up.
 const ATTEMPTS: usize = 10;
 
-/// Sends the spec that `edit_spec` makes of the service's current spec, and starts over after a conflict. `make_plan`
-/// gets the service and the grants that it gains or loses. Returns `None` if the update was only planned.
+/// Updates a service to the spec that `edit_spec` derives from its current one, and starts over if another client
+/// changed the service meanwhile. `make_plan` gets the service and the secrets that it gains or loses. Returns `None`
+/// if the update was only planned.
 pub async fn update_with_retry(
     session: &Session,
     reference: &str,
@@ -73,7 +74,7 @@ pub async fn update_with_retry(
         .hint("identify the program with `wardroom audit ls`, then run the command again"))
 }
 
-/// Lists the grants that the service gains and loses if it gets this spec.
+/// Lists the secrets and configs that the service gains and loses if it gets this spec.
 pub(super) fn grant_edits(service: &v1::Service, spec: &v1::ServiceSpec) -> Vec<GrantEdit> {
     let current_grants = match &service.spec {
         Some(current) => current.grants.as_slice(),

@@ -247,7 +247,8 @@ fn scale_plan(service: &v1::Service, replicas: u32) -> Plan {
     }
 }
 
-/// Reports that the change was accepted, and waits for its result. Returns `None` if the command does not wait.
+/// Reports that the cluster has accepted a change to a service, and waits until it is rolled out. Returns `None` if the
+/// command does not wait, as with `--detach`.
 pub async fn wait_for_outcome(
     change: &ServiceChange,
     waiting: &Waiting,

@@ -33,16 +33,16 @@ pub struct SourceImport {
     pub check_every: Option<Duration>,
 }
 
-/// The maximum number of entries in one import. A larger number suggests that the user gave the wrong prefix, and the
-/// managers wouldn't list more anyway.
+/// The maximum number of entries that one `source import` reads from an external store. More suggest that the user gave
+/// the wrong path, and the managers wouldn't list more anyway.
 const VALUES_MAX: usize = 1_000;
 
-/// The result of reading all entries under the prefix.
+/// What `source import` has found below the given path in an external store, such as Vault.
 #[derive(Default)]
 struct FoundValues {
     /// Maps the name of each secret to the `SOURCE:PATH[#FIELD]` of its value.
     secrets: BTreeMap<String, String>,
-    /// The entries that could not be read, each with the reason.
+    /// The entries of the external store that could not be read, each with the reason.
     unreadable: Vec<(String, String)>,
     /// The errors for the entries in `unreadable`. The command first imports all other entries, and then fails with
     /// these errors.

@@ -18,7 +18,7 @@ pub struct Checked {
     /// For each of the stack's secrets that already exists, how the value in the stack's files compares with it. The
     /// key is the index in `Stack::secrets`.
     pub comparisons: BTreeMap<usize, Comparison>,
-    /// False if the manager is too old to check new secrets and services.
+    /// False if the manager runs an earlier release, which cannot check new secrets and services in advance.
     pub is_checked_by_managers: bool,
 }
 
@@ -102,7 +102,8 @@ fn planned_secret(stack: &Stack, index: usize, values: &[Option<v1::Value>]) -> 
     }
 }
 
-/// Fails if the managers would refuse one of the objects. Returns `false` if the manager is too old to check them.
+/// Fails if the managers would refuse one of these secrets or services. Returns whether they were checked, which an
+/// earlier release of the manager cannot do.
 async fn check_with_managers(
     secrets: &[v1::PlannedSecret],
     services: &[v1::ServiceSpec],

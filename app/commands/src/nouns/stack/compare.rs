@@ -17,10 +17,10 @@ use crate::time;
 
 /// How the value in a stack's file compares with the versions of the existing secret.
 pub enum Comparison {
-    /// The secret's current version already has the file's value.
+    /// The secret's current version already has the value from the stack's file.
     Current,
-    /// The secret was rotated or revoked since the last deployment, and the file is not known to have changed. The
-    /// string explains this to the user.
+    /// The secret was rotated or revoked since the last deployment, and the stack's file with its value is not known to
+    /// have changed, so that value isn't deployed. The string explains this to the user.
     FileOutdated(String),
     /// The file has a new value. The response contains the manager's plan for the rotation.
     Changed(Box<v1::RotateSecretResponse>),

@@ -4,7 +4,7 @@
 use serde_json::{Value, json};
 use wardroom_api::v1;
 
-/// What a completed step did.
+/// What a completed step of `stack deploy` did.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum CompletedAction {
     SecretCreated,
@@ -35,7 +35,7 @@ pub struct CompletedStep {
     pub action: CompletedAction,
     pub name: String,
     pub id: String,
-    /// The Raft index of the change.
+    /// The Raft index at which the cluster accepted this step's change.
     pub index: u64,
     /// The number of the secret version that the step created, or 0 if it created none.
     pub version: u32,

@@ -226,7 +226,8 @@ impl Deployment<'_> {
         read_credentials(&run.image, self.with_registry_auth)
     }
 
-    /// Waits for the results unless `detach` is set, and prints the JSON document if the format is JSON.
+    /// Waits for the deployment's secret rotations and services unless `detach` is set. If the output format is JSON,
+    /// then prints the completed steps and the outcome.
     async fn finish(&self, detach: bool, session: &mut Session) -> Result<(), Report> {
         let mut outcome = None;
         if session.waits(detach) {

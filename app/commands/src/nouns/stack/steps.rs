@@ -31,8 +31,8 @@ pub enum Step {
     KeepService(usize, String),
     RemoveService(String),
     RemoveSecret(String),
-    /// `--prune` would remove this secret, because the files no longer define it. It is kept for now, since a service
-    /// still uses it until that service's update has finished.
+    /// `--prune` would remove this secret, because the compose files no longer define it. It is kept for now, since a
+    /// service still uses it until that service's update has finished.
     DeferSecretRemoval(String),
 }
 
@@ -83,7 +83,7 @@ pub fn list_steps(
     steps
 }
 
-/// Whether a service of the stack has a grant of the secret with this name.
+/// Whether any service of the stack uses the secret with this name.
 pub fn is_used(stack: &Stack, secret: &str) -> bool {
     stack.services.iter().flat_map(|service| &service.value.grants).any(|grant| grant.secret_name == secret)
 }
@@ -130,7 +130,8 @@ fn add_secret_steps(
     }
 }
 
-/// Computes the labels to add and to remove. The label that records the deployed version is never removed.
+/// Computes which of a secret's labels to add and to remove to get from `before` to `after`. `DEPLOYED_LABEL`, which
+/// records the version that came from the stack's file, is never removed.
 fn label_change(before: &BTreeMap<String, String>, after: &BTreeMap<String, String>) -> LabelChange {
     let added = after.iter().filter(|(key, value)| before.get(*key) != Some(value));
     let removed = before.keys().filter(|key| !after.contains_key(*key) && *key != DEPLOYED_LABEL);

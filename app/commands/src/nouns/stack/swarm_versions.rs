@@ -17,8 +17,8 @@ use super::compare::{self, Comparison, noun, subject};
 use super::steps::is_used;
 use crate::session::Session;
 
-/// The versions to use instead of the names in the compose files. The key is the section (`secrets` or `configs`) and
-/// the entry's key in that section.
+/// For each secret or config in the compose files that needs it, the version that Docker's client must use instead of
+/// the one named there. The key is the section and the entry, such as `("secrets", "db")`.
 pub type Versions = BTreeMap<(&'static str, String), Version>;
 
 /// What the deployment does with one secret or config of the compose files.
@@ -142,7 +142,8 @@ fn find_secret_or_version<'a>(
     None
 }
 
-/// Whether a service of the stack uses the current version, by the name of the secret or by that of the version.
+/// Whether a service of the stack uses the secret's `current` version. The compose file may refer to it by the secret's
+/// name (`db`) or by the version's own name (`db_v2`).
 fn uses_current_version(stack: &Stack, secret: &v1::Secret, current: &v1::Version) -> bool {
     stack.secrets.iter().any(|entry| {
         let names_current = entry.name == secret.name || display_name(&entry.name) == current.name;
@@ -150,8 +151,8 @@ fn uses_current_version(stack: &Stack, secret: &v1::Secret, current: &v1::Versio
     })
 }
 
-/// Chooses the version of an existing secret whose value comes from the stack: the next version if the value has
-/// changed, and otherwise the current one.
+/// Chooses which version of an existing secret to deploy: a new one if `value`, from the stack's files, has changed,
+/// and otherwise the current one. `is_used` says whether a service of the stack uses the secret.
 async fn choose_by_value(
     secret: &v1::Secret,
     value: &v1::Value,
@@ -183,8 +184,8 @@ async fn choose_by_value(
     })
 }
 
-/// Returns the name and labels with which Docker's client stores a version. `None` if the version has the same name as
-/// its secret, because the compose file already uses that name.
+/// Returns the name (such as `db_v2`) and labels of the Docker secret that holds version `number` of a secret. Returns
+/// `None` if that name is `secret_name`, which the compose file already uses.
 fn labelled_version(secret_name: &str, version_name: &str, number: u32) -> Option<Version> {
     if version_name == secret_name {
         return None;

@@ -132,8 +132,8 @@ fn add_dates(page: &mut String, view: &ClusterView, now_ms: i64) {
     write_metric(page, "backup_age_seconds", "gauge", "Age of the newest recorded backup.", age);
 }
 
-/// Whether this upcoming date is an expiry that a person has to handle by renewing something. Dates of secrets are
-/// excluded, because such a date may only be the secret's maximum age, after which the value still works.
+/// Whether this is the expiry date of something that a person has to renew. Secrets are excluded, because a secret's
+/// date may only be its maximum age, after which the value still works.
 fn is_manual_expiry(due: &DueItem) -> bool {
     !matches!(due.about, About::Secret(_)) && due.renewal == Renewal::Manual
 }

@@ -106,12 +106,12 @@ fn root_json(cluster: &v1::Cluster) -> Value {
     })
 }
 
-/// The progress of a root rotation.
+/// How far the replacement of the cluster's root CA certificate has got.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct RenewalProgress {
     /// The number of nodes that have a certificate from the new root.
     renewed: usize,
-    /// The hostnames of the nodes that are up, but still have a certificate from an older root.
+    /// The hostnames of the nodes that are up, but still have a certificate from an older root CA.
     waiting: Vec<String>,
     /// The hostnames of the nodes that are down. They get new certificates when they reconnect.
     down: Vec<String>,
@@ -232,7 +232,8 @@ fn note_old_certificates(progress: &RenewalProgress, session: &Session) {
     }
 }
 
-/// Prints the result of a rotation with the new root. `progress` is `None` if the command did not wait.
+/// Prints the result of replacing the root CA, with the new root certificate. `progress` is `None` if the command did
+/// not wait for the nodes to get new certificates.
 fn print_result(
     ca: &SwarmCa,
     response: &v1::RotateRootResponse,

@@ -106,7 +106,7 @@ enum KeyReport<'a> {
     Live(&'a v1::KeyStatus),
     /// The manager is unreachable, so we use the keys that the cluster last recorded for it.
     LastRecorded(&'a v1::ManagerKeys),
-    /// The manager is unreachable, and the cluster has no record.
+    /// The manager is unreachable, and the cluster has no record of its keys.
     Unknown,
 }
 
@@ -222,7 +222,7 @@ impl Deks<'_> {
         }
     }
 
-    /// The numbers of the DEK rotations that this manager has not finished.
+    /// The sequence numbers of the disk key (DEK) rotations that the manager on `node` has not finished.
     fn unfinished_rotations(&self, node: &v1::Node) -> Vec<u64> {
         let unfinished = self.dek_orders().iter().filter(|order| order.owing.contains(&node.id));
         unfinished.map(|order| order.number).collect()

@@ -152,8 +152,8 @@ fn unlock_program(target: &ClusterEndpoint) -> &'static str {
     target.capabilities().cli_name
 }
 
-/// Prints the unlock key after autolock was turned on, and then activates it. Returns the key state that every manager
-/// must reach, for the caller to wait on.
+/// Prints the unlock key after autolock was turned on, and then tells the managers to start requiring it. Returns the
+/// keys that every manager should end up with, so that the caller can wait for them.
 pub async fn show_and_activate_new_key(session: &mut Session) -> Result<KeyTarget, Report> {
     let message = v1::GetUnlockKeyRequest::default();
     let answer = session.call(message).await.map_err(|error| key_not_shown_error(error.into()))?;
@@ -177,7 +177,7 @@ async fn note_managers_with_other_keys(cluster: &v1::Cluster, printed_epoch: u32
     }
 }
 
-/// Describes which key a manager needs instead of the printed one. Returns `None` if it needs the printed key.
+/// Describes which unlock key a manager needs, if it isn't the key of `printed_epoch` that the user was just shown.
 fn other_key_remark(manager: &v1::ManagerKeys, printed_epoch: u32) -> Option<String> {
     let needs_unlock_key = manager.locks;
     if !needs_unlock_key {
@@ -216,7 +216,7 @@ pub async fn activate(epoch: u32, session: &Session) -> Result<KeyTarget, Report
     Ok(KeyTarget { index: response.index, dek_order: response.order, unlock_key_epoch: epoch, locks: Some(true) })
 }
 
-/// Activates the key like [`activate`]. Unless `detach` is set, then waits until every manager requires the key.
+/// Tells the managers to start requiring the unlock key of this epoch. Unless `detach` is set, waits until all do.
 pub async fn activate_and_wait(epoch: u32, detach: bool, quiet: bool, session: &mut Session) -> Result<(), Report> {
     let target = activate(epoch, session).await?;
     if detach {
@@ -257,7 +257,7 @@ fn key_instructions(program: &str, key: &str, when: &str) -> Zeroizing<String> {
 
 /// An unlock key, or its shares, ready to be printed.
 pub struct PrintedKey<'a> {
-    /// The key, or its shares.
+    /// The lines to print: either the whole unlock key, or one line for each share that it was split into.
     lines: Vec<&'a str>,
     /// How many shares unlock a manager. `None` for the whole key.
     threshold: Option<u32>,

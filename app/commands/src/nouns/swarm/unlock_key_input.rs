@@ -24,7 +24,7 @@ pub enum KeySource {
 /// A file or stream that we read line by line, looking for unlock keys and shares.
 pub struct Lines {
     reader: Box<dyn Read>,
-    /// What error messages call the source.
+    /// The name of the file or stream in error messages.
     display_name: String,
     /// The keys and shares that were read but not returned yet.
     queued_keys: VecDeque<SecretBytes>,

@@ -115,7 +115,7 @@ struct Forwarder<'a> {
     destination: &'a str,
     position_reporter: PositionReporter,
     sink: Sink,
-    /// The file for the records that the receiver will never accept.
+    /// The file in which we save the audit records that the destination has rejected permanently.
     refused_records_file: Sink,
     unsent: UnsentRecords,
     position_file: PathBuf,
@@ -203,7 +203,8 @@ impl Forwarder<'_> {
         Ok(Attempt::Retry(format!("cannot send to {destination}, {count} records are waiting: {error}")))
     }
 
-    /// Whether the receiver has accepted a record so recently that a refusal may be caused by its restart.
+    /// Whether the destination accepted an audit record recently. If so, and it now refuses all records, we assume that
+    /// it is only restarting.
     fn receiver_may_be_restarting(&self) -> bool {
         self.last_accepted_at.is_some_and(|at| at.elapsed() < RESTART_WINDOW)
     }
@@ -217,7 +218,7 @@ impl Forwarder<'_> {
 
 /// The result of an attempt to send a record.
 enum Attempt {
-    /// The receiver has accepted the record, or it was saved in the file of refused records.
+    /// The destination has accepted the audit record, or has rejected it permanently and we saved it in a local file.
     Done,
     /// The record must be sent again later, for this reason.
     Retry(String),
@@ -228,7 +229,7 @@ enum Attempt {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Position {
     sequence: u64,
-    /// Empty if the position was saved by an older release, which stored only the number.
+    /// The audit record's hash. Empty if the position was saved by an older release, which stored only `sequence`.
     hash: String,
 }
 
@@ -254,7 +255,7 @@ struct UnsentRecords {
 }
 
 impl UnsentRecords {
-    /// Creates an empty queue that continues after the record at `last`.
+    /// Creates an empty queue whose first audit record will be the one after `last_queued`.
     fn after(last_queued: Position) -> Self {
         Self { last_queued, ..Self::default() }
     }
@@ -317,10 +318,11 @@ impl UnsentRecords {
     }
 }
 
-/// Fetches the records that are missing from the live feed, and returns a new feed that continues after them.
+/// Queues the audit records that the stream of new records has skipped, and returns a new stream that continues after
+/// them.
 ///
-/// If the request fails, we only print a note. The new feed then starts with a snapshot, in which the caller finds the
-/// gap again and so retries.
+/// If the request fails, we only print a note. The new stream then starts with a snapshot, in which the caller finds
+/// the gap again and so retries.
 async fn fill_gap(unsent: &mut UnsentRecords, session: &mut Session) -> WatchFeed {
     match catch_up(unsent, session).await {
         Ok(feed) => feed,
@@ -370,7 +372,8 @@ fn parse_position(text: &str) -> Option<Position> {
     Some(Position { sequence, hash })
 }
 
-/// Replaces the file atomically, because a partly written number would be read as a wrong position.
+/// Saves the position of the last audit record that was sent. The file is replaced atomically, because a partly written
+/// sequence number would be read as a wrong position.
 fn write_position(path: &Path, position: &Position) -> io::Result<()> {
     durable_file::replace(path, format!("{} {}\n", position.sequence, position.hash).as_bytes(), 0o600)
 }

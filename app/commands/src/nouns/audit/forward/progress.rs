@@ -10,16 +10,18 @@ use wardroom_report::sanitize;
 
 use crate::session::Session;
 
-/// The shortest time between two reports. It limits the load, because each report adds an entry to the Raft log.
+/// The shortest time between two reports that tell the cluster which audit record was forwarded last. It limits the
+/// load, because each report adds an entry to the Raft log.
 const REPORT_INTERVAL_MIN: Duration = Duration::from_secs(5);
 
-/// A handle to the task that reports the forwarder's position. The task ends after this handle is dropped.
+/// A handle to the task that tells the cluster which audit record was forwarded last. The task ends after this handle
+/// is dropped.
 #[derive(Default)]
 pub struct PositionReporter(watch::Sender<u64>);
 
 impl PositionReporter {
-    /// Starts a background task that reports the forwarder's position under `name`, beginning with `sequence`. Nothing
-    /// is reported if the session is read-only or the cluster has no monitoring.
+    /// Starts a background task that tells the cluster which audit record the forwarder `name` has sent last, beginning
+    /// with `sequence`. Nothing is reported if the session is read-only or the cluster has no monitoring.
     pub fn start(session: &Session, name: String, sequence: u64) -> Self {
         let (sender, receiver) = watch::channel(sequence);
         if !session.read_only && session.target.capabilities().has_monitoring {
@@ -34,7 +36,7 @@ impl PositionReporter {
     }
 }
 
-/// Reports the sequence number whenever it changes, and repeats a report that has failed.
+/// Tells the cluster the sequence number of the last forwarded audit record whenever it changes. Retries on failure.
 async fn report_continuously(client: Client, name: String, mut last_sent: watch::Receiver<u64>) {
     let mut has_warned = false;
     loop {

@@ -391,7 +391,7 @@ fn remove_from<T>(list: &mut Vec<T>, name: &str, name_of: impl Fn(&T) -> String)
     Ok(())
 }
 
-/// Selects the names of configs, and removes their prefix.
+/// Returns the configs among these secret names, without their prefix: `config/app` becomes `app`.
 fn config_names(stored_names: &[String]) -> Vec<String> {
     stored_names.iter().filter_map(|name| name.strip_prefix(CONFIG_PREFIX)).map(str::to_owned).collect()
 }
