@@ -133,7 +133,7 @@ impl FilesTask {
 
     /// The systemd unit that copies this task's files when it starts, as with `LoadCredential=`. Returns `None` if the
     /// service names no such unit, or the unit uses the files of another task.
-    fn unit_with_copies(&self) -> Option<&str> {
+    fn unit_that_copies_files(&self) -> Option<&str> {
         let unit = restarted_unit(&self.job)?;
         if self.is_current() { Some(unit) } else { None }
     }
@@ -217,12 +217,12 @@ impl Running for FilesTask {
         WorkloadEvent::Ended(Exit::with_code(0))
     }
 
-    fn has_unit_with_copies(&self) -> bool {
-        self.unit_with_copies().is_some()
+    fn has_unit_that_copies_files(&self) -> bool {
+        self.unit_that_copies_files().is_some()
     }
 
-    async fn stop_unit_with_copies(&mut self) -> Result<(), ExecutorError> {
-        if let Some(unit) = self.unit_with_copies() {
+    async fn stop_unit_that_copies_files(&mut self) -> Result<(), ExecutorError> {
+        if let Some(unit) = self.unit_that_copies_files() {
             unit::stop(unit, &self.job).await?;
         }
         Ok(())
@@ -254,7 +254,7 @@ impl Running for FilesTask {
     }
 
     async fn stop(&mut self, _grace: Duration) -> Exit {
-        if let Err(error) = self.stop_unit_with_copies().await {
+        if let Err(error) = self.stop_unit_that_copies_files().await {
             let error = error.to_string();
             tracing::error!(task = %self.job.task, error, "a unit still runs with its copies of secrets");
         }

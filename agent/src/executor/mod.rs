@@ -184,13 +184,13 @@ pub trait Running: Send {
 
     /// Whether a systemd unit copies the task's secret files when it starts, as with `LoadCredential=`.
     /// Those copies must be removed before the worker reports a file as erased.
-    fn has_unit_with_copies(&self) -> bool {
+    fn has_unit_that_copies_files(&self) -> bool {
         false
     }
 
     /// Stops the systemd unit that has copied the task's secret files, which removes its copies. Call this before the
     /// files change. [`Running::notify_changed`] starts the unit again.
-    async fn stop_unit_with_copies(&mut self) -> Result<(), ExecutorError> {
+    async fn stop_unit_that_copies_files(&mut self) -> Result<(), ExecutorError> {
         Ok(())
     }
 

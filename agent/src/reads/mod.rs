@@ -76,7 +76,7 @@ pub(crate) fn check_fanotify() -> Result<(), Errno> {
     Ok(())
 }
 
-/// Receives each new [`Reading`] of a file. It is called from any thread, and must not block.
+/// Is told whenever we learn more about whether a program has read a file. It runs on any thread, and must not block.
 pub(crate) type ReadingCallback = Arc<dyn Fn(ReceiptKey, Reading) + Send + Sync>;
 
 /// Detects reads of the secret files of all tasks of one worker. Detection stops when this is dropped.

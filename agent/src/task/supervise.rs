@@ -226,11 +226,11 @@ impl<'a> Supervisor<'a> {
     /// that are still assigned.
     async fn update_files(&mut self, assignment: &AssignedTask, attempt: Attempt) -> bool {
         if !self.files.sets().is_published(&assignment.files) {
-            if self.running.has_unit_with_copies() {
+            if self.running.has_unit_that_copies_files() {
                 // A systemd unit has copies of the old files, and must stop before they change. Only a notification
                 // starts the unit again, so schedule one even if no file ends up changing.
                 self.pending.notification.get_or_insert_default();
-                if let Err(error) = self.running.stop_unit_with_copies().await {
+                if let Err(error) = self.running.stop_unit_that_copies_files().await {
                     self.problems.files = error.to_string();
                     return false;
                 }
@@ -310,7 +310,7 @@ impl<'a> Supervisor<'a> {
     async fn reload(&mut self, assigned: &[AssignedFile]) -> Option<Result<(), ExecutorError>> {
         let absolute_paths = self.files.sets().absolute_paths();
         let orders = self.files.watch_orders();
-        if self.running.has_unit_with_copies() {
+        if self.running.has_unit_that_copies_files() {
             // Restart the systemd unit. It may be copying the files right now, so none must be erased during this wait.
             // A finished restart counts even if a new assignment is waiting.
             let sets = self.files.sets();
@@ -388,7 +388,7 @@ impl<'a> Supervisor<'a> {
             Some(grace_ms) => Duration::from_millis(grace_ms),
             None => self.context.shared.timings.stop_grace,
         };
-        let exit = if self.running.has_unit_with_copies() {
+        let exit = if self.running.has_unit_that_copies_files() {
             // Do not erase revoked files during this wait. They would be reported as erased while the systemd unit
             // still has its copies of them.
             self.running.stop(grace).await

@@ -82,7 +82,7 @@ impl<'a> LeakedVersion<'a> {
             credentials::of_removed_secrets(view).filter(|credential| credential.secret_name == secret.name);
         secret.credentials.extend(open_credentials.cloned());
 
-        // If the user names no version, the leak covers the accounts and keys of all of them.
+        // If the user names no version, the credentials of every version count as leaked.
         let covers_all_versions = number == UNSPECIFIED_VERSION && !secret.credentials.is_empty();
         Some(Self { secret: Cow::Owned(secret), version, removed_at_ms, covers_all_versions })
     }

@@ -115,7 +115,8 @@ impl<'a> Definers<'a> {
         connection: &mut Connection,
         account: &Account,
     ) -> Result<Option<SourceError>, SourceError> {
-        // Nothing breaks if wardroom can grant all of the role's privileges directly to the account.
+        // The account has its privileges through a role, which does not count for a definer. Nothing breaks if wardroom
+        // can also grant all of those privileges to the account directly.
         let ungrantable = self.ungrantable_privileges(connection, account).await?;
         if ungrantable.is_empty() {
             return Ok(None);

@@ -173,9 +173,9 @@ async fn check_sessions_may_be_ended(connection: &mut Connection, role: &str, na
 
 /// Reads the server's process list, and finds the sessions that belong to an account or may belong to it.
 async fn list_sessions(connection: &mut Connection, account: &str) -> Result<Sessions, SourceError> {
-    // A session that runs a trigger is listed with the user and host of the trigger's definer, which can look just like
-    // an ordinary client. wardroom cannot see every trigger, so it treats every account as a possible definer.
-    let possible_definers = connection.rows("SELECT CONCAT(User, '@', Host) FROM mysql.global_priv").await?;
+    // While a session runs a stored program, such as a trigger, it is listed under the account that defined the
+    // program. wardroom cannot see every program, so an entry that is listed under an account's name may be anyone's.
+    let account_names = connection.rows("SELECT CONCAT(User, '@', Host) FROM mysql.global_priv").await?;
     let query = "SELECT id, user, host, command FROM information_schema.processlist WHERE id <> CONNECTION_ID()";
 
     let mut sessions = Sessions::default();
@@ -185,13 +185,12 @@ async fn list_sessions(connection: &mut Connection, account: &str) -> Result<Ses
             Some((host, _port)) => host,
             None => &address,
         };
-        // A client is listed with the real host that it has connected from. A pattern such as `%` must therefore come
-        // from the account name of a definer.
+        // A client is listed with its real host. A pattern (`%`, or empty for any host) comes from an account's name.
         let is_host_pattern = host.is_empty() || host.contains('%');
-        let may_be_definer = is_host_pattern || possible_definers.contains(&[format!("{user}@{host}")]);
+        let has_account_name = is_host_pattern || account_names.contains(&[format!("{user}@{host}")]);
         let runs_statement = matches!(command.as_str(), "Query" | "Execute" | "Bulk_execute" | "Killed");
         // `system user` is the name of the server's own threads, such as those for replication.
-        let may_run_stored_program = runs_statement && may_be_definer && user != "system user";
+        let may_run_stored_program = runs_statement && has_account_name && user != "system user";
         let is_logging_in = user == "unauthenticated user";
 
         if is_logging_in || may_run_stored_program {
