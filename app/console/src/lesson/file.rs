@@ -49,8 +49,8 @@ pub struct Goal {
     /// The keys and texts that the console types when the learner asks to be shown the solution.
     pub show: Vec<String>,
     pub hint: Prose,
-    /// Shows the learner where to look: the console highlights the first row whose name is this text, or else the first
-    /// row that contains the text.
+    /// Shows the learner where to look: the console highlights this text in the first row whose name starts with it, or
+    /// else where it first appears.
     pub look: Prose,
     /// The explanation that is shown once the goal is reached.
     pub notice: Prose,

@@ -113,7 +113,8 @@ fn draw_holders(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &E
     axis::draw_over_heading(canvas, area, ListId::LeakHolders, &exposure_period(model));
 }
 
-/// Draws the command that carries out the selected step in closing a leak, if that step has one.
+/// Draws the command that carries out the selected step in closing a leak. If that step has none, draws the command of
+/// the next step to take, if any.
 fn draw_selected_fix(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let Some(command) = selection::fix(model) else { return };
     let restart_count = match selected_step(model) {

@@ -85,8 +85,8 @@ fn chains_summary(chains: &[Chain<'_>]) -> Text {
     }
 }
 
-/// Warns if ended tasks have left unerased files of the secrets that the Why screen explains. The screen's list covers
-/// only current tasks, so it would not show those files. Returns the area below.
+/// Warns if old files of the secrets that the Why screen explains still have to be erased. The screen's list covers
+/// only current tasks, so it would not show files that earlier tasks have left. Returns the area below.
 fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let ScreenId::Why { pairs, .. } = model.screen() else { return area };
     let secret_ids: BTreeSet<&str> = pairs.iter().map(|pair| pair.secret_id.as_str()).collect();

@@ -140,7 +140,7 @@ pub fn mute_page(name: &str) -> Page {
     page.titled(format!("Mute {name}"))
 }
 
-/// Builds the page for the alert settings. An operator who acts outside its `Hours` or `Networks` causes an alert.
+/// Builds the page for the alert settings. Operator activity outside `Hours` or `Networks` is reported as a problem.
 pub fn settings_page(view: &ClusterView) -> Page {
     let settings = view.monitoring.clone().unwrap_or_default();
     let mut form = Form::default();

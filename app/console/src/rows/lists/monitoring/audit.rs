@@ -54,7 +54,8 @@ pub static AUDIT: Description = Description {
 
 /// The list collapses a run of records with the same actor, action and outcome into one row if it is this long.
 const SIMILAR_RUN_MIN: usize = 4;
-/// Similar audit records are collapsed into one row only if each follows the previous one within this time.
+/// Similar audit records are collapsed into one row only if each follows the previous one within this time. Automatic
+/// rotations are exempt from this limit.
 const SIMILAR_RUN_GAP_MS: i64 = 60_000;
 /// The maximum number of related audit records that are listed in the details of a row.
 const RECORDS_LISTED: usize = 20;
