@@ -104,7 +104,8 @@ fn parse_command_line() -> Result<CommandLine, ExitCode> {
 /// Disables core dumps, and tracing by other processes of the same user, because any command may have secrets in
 /// memory.
 ///
-/// Tasks do not inherit these settings, because the helper process that starts a task never calls this function.
+/// Child processes, including tasks, inherit the ban on core dumps. They do not inherit the ban on tracing, and the
+/// helper process that starts a task never calls this function.
 fn harden_process() {
     for result in [process_hardening::forbid_core_files(), process_hardening::forbid_tracing()] {
         if let Err(error) = result {

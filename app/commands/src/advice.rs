@@ -24,9 +24,10 @@ const SOCKET_ONLY_COMMANDS: [&str; 7] =
 pub struct Advice {
     /// The options as they are typed in a shell, such as `--context prod`.
     options: String,
-    /// Whether the selected cluster is reached with this user's bundle, the file with their client certificate and key.
+    /// Whether `--bundle` or a `wardroom:` address in `--host` was given. Both need this user's bundle, the file with
+    /// their client certificate and key.
     needs_bundle: bool,
-    /// Whether the user has selected the cluster by the socket of a manager on this machine.
+    /// Whether `--host` selects the cluster by the socket of a manager on this machine.
     is_socket: bool,
     commands: &'static [Command],
 }

@@ -117,7 +117,7 @@ impl DirectoryHooks {
     /// not apply to this operation keep their defaults.
     ///
     /// `full_path` is the value's path in that system. If it ends with [`TRIM_SUFFIX`], a read removes a byte order
-    /// mark and a final newline from the value.
+    /// mark and a final newline from the value, and converts UTF-16 to UTF-8.
     async fn run_source_operation(
         &self,
         source: &Definition,

@@ -31,7 +31,8 @@ const MARK_BITS_MAX: u32 = 28;
 pub struct Marks {
     hash_key: u64,
     bits_per_mark: u32,
-    /// One bit for each possible hash value. The bit is set if an eight-byte part of some secret has that hash.
+    /// One bit for each possible hash value. The bit is set if the eight most distinctive bytes of a password or key in
+    /// some secret have that hash.
     bitset: Vec<u64>,
     /// A mask with the high bit of all eight bytes if every secret is ASCII, and otherwise 0. With it, `matches`
     /// rejects eight bytes of text that are not ASCII, without hashing them.

@@ -90,8 +90,9 @@ pub async fn staged(session: &mut Session) -> Result<(), Report> {
     Ok(())
 }
 
-/// Whether the cluster has no secret values at all, in which case `scan` fails. A secret that is labeled as not
-/// sensitive is never searched for, but counts as a value here, so that labeling the last one doesn't break scans.
+/// Whether the cluster has no secret values to search for, in which case `scan` fails and `scan --staged` only warns. A
+/// secret that is labeled as not sensitive is never searched for, but counts as a value here, so that labeling the last
+/// one doesn't break scans.
 fn has_no_values(marks: &v1::ScanResponse) -> bool {
     marks.marks.is_empty() && marks.not_sensitive.is_empty()
 }

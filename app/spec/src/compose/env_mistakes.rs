@@ -17,7 +17,8 @@ const BASE64_LENGTH_MIN: usize = 16;
 enum LineEnd {
     #[default]
     Other,
-    /// The line ends with base64 whose length is neither 64 nor 76, the usual widths of a wrapped line.
+    /// The line ends with base64 that does not look wrapped: its length is neither 64 nor 76, the usual widths of a
+    /// wrapped line, or it has only hex digits.
     Base64,
     /// The line ends with exactly 64 or 76 characters of base64, so the value may continue on the next line.
     FullBase64Line,

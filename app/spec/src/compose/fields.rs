@@ -45,8 +45,8 @@ pub struct KeyReason {
 
 pub type KeyReasons<'t> = &'t [KeyReason];
 
-/// Flattens a table of ignored or refused compose file keys. Each row lists several keys and one reason for the user;
-/// this returns one `(key, reason)` pair for each key.
+/// Flattens a table of ignored or refused compose file keys. Each row lists one or more keys and one reason for the
+/// user; this returns one `(key, reason)` pair for each key.
 pub fn keys_with_reasons(rows: KeyReasons<'_>) -> impl Iterator<Item = (&'static str, &'static str)> {
     rows.iter().flat_map(|&row| row.keys.split(' ').map(move |key| (key, row.reason)))
 }

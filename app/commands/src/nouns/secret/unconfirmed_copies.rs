@@ -37,8 +37,8 @@ pub struct SecretWriteOff {
 /// removal succeeds either way.
 const RECEIPT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// `secret write-off`: after a confirmation, makes the cluster stop waiting for workers to confirm that they erased
-/// their copies of a value. It applies to the copies of one secret, or to those on one node.
+/// `secret write-off`: after a confirmation, makes the cluster stop waiting for the erasure of those copies of a value
+/// for which no worker will confirm it. It applies to the copies of one secret, or to those on one node.
 pub async fn write_off(arguments: &SecretWriteOff, session: &mut Session) -> Result<(), Report> {
     session.check_confirmable()?;
     let mut request = write_off_request(arguments)?;

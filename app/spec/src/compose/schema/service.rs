@@ -323,8 +323,8 @@ fn is_container_key(key: &str) -> bool {
     EXTRA_CONTAINER_KEYS.contains(&key) || settings_under_key.any(requires_container)
 }
 
-/// Refuses an absolute path as the `target:` of a secret. This is for a service that runs plain processes and no
-/// containers, whose secret files are always in `/run/secrets`.
+/// Refuses a path outside of `/run/secrets` as the `target:` of a secret. This is for a service that runs plain
+/// processes and no containers, whose secret files are always in that directory.
 fn check_process_targets(service: &Service, problems: &mut Problems) {
     for reference in &service.secrets {
         if reference.grant.target.starts_with('/') {
