@@ -153,7 +153,7 @@ impl SwarmSync {
         Ok(has_changed)
     }
 
-    /// Labels the secret's current version in Docker with `values`, the ids of the wardroom secret versions that it
+    /// Labels the secret's current version in Docker with `values`, the ids of wardroom's versions whose values it
     /// contains. Returns whether a label had to be changed.
     async fn label_current_version(&self, secret: &VersionedSecret, values: &[ValueId]) -> Result<bool, SecretError> {
         let Some(current) = secret.current() else { return Ok(false) };
