@@ -84,6 +84,25 @@ fn programs_survive_restarts_of_their_daemons() {
     assert!(violations.is_empty(), "{}", violations[0]);
 }
 
+/// The programs of the seeds stop at once, so they are rarely seen running after the new daemon has erased their files.
+#[test]
+fn a_container_with_a_lease_is_replaced_after_a_crash_of_its_daemon() {
+    let Some(capabilities) = Capabilities::of_this_machine().filter(|capabilities| capabilities.image.is_some()) else {
+        return;
+    };
+    let options = " --constraint node.hostname==n2 --env LINGER=2";
+    let steps = vec![
+        // The node must not count as down while its daemon waits for the container, or most checks would be skipped.
+        Step::wardroom("swarm update --dispatcher-heartbeat 20s"),
+        Step::wardroom("secret create x_pw -").with_value("x_pw", "canary0001Qz"),
+        actions::secrets::lease_of("x_pw", "3600s"),
+        new_service("container", "x_app", 1, options, vec![plain_grant("x_pw", "auto")]),
+        actions::faults::restart_of("n2", "KILL"),
+    ];
+    let violations = run::run(&Scenario { capabilities, managers: 1, has_swarm: false, has_database: false, steps });
+    assert!(violations.is_empty(), "{}", violations[0]);
+}
+
 /// The programs of the seeds stop at once, which leaves no time for two of them to overlap.
 #[test]
 fn a_pinned_service_that_is_updated_during_a_cut_never_runs_twice() {

@@ -62,7 +62,11 @@ pub(crate) enum Disturbs {
     Nobody,
     Node(&'static str),
     /// The daemon of this node is restarted, which only some of its tasks survive.
-    Daemon(&'static str),
+    Daemon {
+        node: &'static str,
+        /// Whether the daemon is killed, so that it cannot stop any task before it ends.
+        crashes: bool,
+    },
     Everybody,
 }
 

@@ -50,6 +50,12 @@ impl World {
         })
     }
 
+    /// Whether any secret that the spec grants has a lease.
+    pub(crate) fn has_lease(&self, spec: &ServiceSpec) -> bool {
+        let mut granted = spec.grants.iter().filter_map(|grant| self.intent.view.secrets.get(&grant.secret_id));
+        granted.any(|secret| secret.lease_ms > 0)
+    }
+
     /// Whether a service may have too few tasks, because no machine that it may use works.
     pub(crate) fn has_no_machine(&self, spec: &ServiceSpec) -> bool {
         let is_confined = spec.constraints.iter().any(|constraint| constraint.contains("wardroom.team"));

@@ -43,7 +43,8 @@ pub(super) fn restart_daemon(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
 
 /// Restarts a node's daemon. `how` is the signal, optionally followed by a command that runs while the daemon is down.
 pub(crate) fn restart_of(node: &'static str, how: &str) -> Step {
-    Step::shell(format!("restart_daemon {node} {how}")).disturbing(Disturbs::Daemon(node))
+    let crashes = how.starts_with("KILL");
+    Step::shell(format!("restart_daemon {node} {how}")).disturbing(Disturbs::Daemon { node, crashes })
 }
 
 fn remove_by_force(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {

@@ -8,7 +8,7 @@ pub(crate) mod faults;
 mod imports;
 mod jobs;
 mod rotations;
-mod secrets;
+pub(crate) mod secrets;
 pub(crate) mod services;
 mod swarms;
 mod teams;

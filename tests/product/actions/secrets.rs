@@ -61,9 +61,14 @@ fn create_from_source(_: &Dice, sketch: &mut Sketch) -> Option<Step> {
 fn set_lease(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.secret(dice, is_secret)?;
     let lease = *dice.pick(&["10s", "10s", "10s", "3600s", "0"]);
+    Some(lease_of(&name, lease))
+}
+
+/// Gives a secret a lease, or removes its lease with `0`.
+pub(crate) fn lease_of(name: &str, lease: &str) -> Step {
     let setting = if lease == "0" { None } else { Some(lease.to_owned()) };
-    let effect = Effect::Set(secret_object(&name), "lease", setting);
-    Some(Step::wardroom(format!("secret update --lease {lease} {name}")).about(&name).with_effect(effect))
+    let effect = Effect::Set(secret_object(name), "lease", setting);
+    Step::wardroom(format!("secret update --lease {lease} {name}")).about(name).with_effect(effect)
 }
 
 fn set_retention(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {

@@ -1,11 +1,14 @@
-//! A running program never loses a file that it is granted before and after a step, not even for a moment.
+//! A running program never loses a file that it is granted before and after a step, not even for a moment. The manual
+//! states one exception, for a container with a lease whose daemon has crashed.
 
 use std::path::PathBuf;
+
+use wardroom_api::v1::{Executor, ServiceSpec, Task};
 
 use super::{Check, Turn, Verdict};
 use crate::lab::Lab;
 use crate::machines::is_running;
-use crate::step::Step;
+use crate::step::{Disturbs, Step};
 use crate::world::World;
 
 #[derive(Default)]
@@ -51,10 +54,21 @@ impl Check for KeptFiles {
                 continue;
             }
             let spec = now.intent.view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
-            if spec.is_some_and(|spec| !spec.one_off && now.intent.files(spec).contains_key(&file.target)) {
+            let Some(spec) = spec else { continue };
+            let is_still_granted = !spec.one_off && now.intent.files(spec).contains_key(&file.target);
+            if is_still_granted && !is_erased_after_crash(turn, task, spec) {
                 return Err(format!("the program of {} ran without its file {}", task.name, file.target));
             }
         }
         Ok(())
     }
+}
+
+/// Whether the step kills the daemon of a container with a lease. The next daemon erases such a container's files
+/// before it stops the container, because a lease does not wait for a grace period.
+fn is_erased_after_crash(turn: &Turn<'_>, task: &Task, spec: &ServiceSpec) -> bool {
+    matches!(turn.step.disturbs, Disturbs::Daemon { crashes: true, .. })
+        && turn.disturbs(task)
+        && spec.executor() == Executor::Container
+        && turn.before.has_lease(spec)
 }

@@ -81,7 +81,7 @@ impl<'a> Turn<'a> {
     fn disturbs(&self, task: &Task) -> bool {
         match self.step.disturbs {
             Disturbs::Nobody => false,
-            Disturbs::Node(node) | Disturbs::Daemon(node) => self.before.hostname(task) == node,
+            Disturbs::Node(node) | Disturbs::Daemon { node, .. } => self.before.hostname(task) == node,
             Disturbs::Everybody => true,
         }
     }

@@ -32,7 +32,7 @@ pub(super) fn ended_tasks<'a>(turn: &Turn<'a>) -> impl Iterator<Item = RunningTa
 pub(super) fn may_have_other_causes(turn: &Turn<'_>, running: &RunningTask<'_>) -> bool {
     let before = turn.before;
     let is_under_way = !before.must_be_exact(running.service) || turn.gave_bad_value_to(running.spec);
-    let is_expected = matches!(turn.step.disturbs, Disturbs::Node(_) | Disturbs::Daemon(_));
+    let is_expected = matches!(turn.step.disturbs, Disturbs::Node(_) | Disturbs::Daemon { .. });
     // Without a leader, workers keep their tasks only for some heartbeats.
     let has_no_leader = !before.takes_commands() || !turn.now.takes_commands();
     is_under_way || has_no_leader || (turn.has_node_changed() && !is_expected)

@@ -11,7 +11,7 @@ pub(super) struct Survivors;
 
 impl Check for Survivors {
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
-        let Disturbs::Daemon(node) = turn.step.disturbs else { return Ok(()) };
+        let Disturbs::Daemon { node, .. } = turn.step.disturbs else { return Ok(()) };
         // On a busy machine the node may have been down for long enough to lose its tasks.
         if turn.has_node_changed() {
             return Ok(());
@@ -34,8 +34,5 @@ impl Check for Survivors {
 }
 
 fn survives(turn: &Turn<'_>, running: &RunningTask<'_>) -> bool {
-    let secrets = &turn.before.intent.view.secrets;
-    let mut granted = running.spec.grants.iter().filter_map(|grant| secrets.get(&grant.secret_id));
-    matches!(running.spec.executor(), Executor::Container | Executor::Files)
-        && granted.all(|secret| secret.lease_ms == 0)
+    matches!(running.spec.executor(), Executor::Container | Executor::Files) && !turn.before.has_lease(running.spec)
 }
