@@ -37,21 +37,11 @@ fn a_build_and_the_tests_of_one_package_share_the_libraries_of_all_tests() {
     }
 }
 
-/// The crates for which a profile sets an optimization level, each with that level.
-fn opt_levels<'a>(manifest: &'a str, profile: &str) -> Vec<(&'a str, &'a str)> {
-    let (_, table) = manifest.split_once(&format!("[profile.{profile}.package]\n")).unwrap();
-    let lines = table.lines().take_while(|line| !line.starts_with('['));
-    lines.filter_map(|line| line.strip_suffix(" }")?.split_once(" = { opt-level = ")).collect()
-}
-
-/// The profile `dist` inherits the levels that `release` sets for single crates, and they override its default level.
+/// The profile `dist` would inherit a level that `release` sets for a single crate, in place of its own.
 #[test]
 fn the_released_binary_has_every_crate_at_the_highest_level() {
     let manifest = std::fs::read_to_string(format!("{ROOT}/Cargo.toml")).unwrap();
-    let release = opt_levels(&manifest, "release");
-    let dist = opt_levels(&manifest, "dist");
-    assert!(!release.is_empty(), "the table has another form now");
-    for (name, level) in release {
-        assert!(level == "3" || dist.contains(&(name, "3")), "set {name} to level 3 in [profile.dist.package]");
-    }
+    let (_, optimized_profiles) = manifest.split_once("[profile.release]").unwrap();
+    let mut levels = optimized_profiles.lines().filter(|line| line.contains("opt-level"));
+    assert!(levels.all(|line| line.starts_with("opt-level")), "only `dev` may set a level for a single crate");
 }

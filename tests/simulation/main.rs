@@ -14,12 +14,14 @@ fn sim(arguments: &[&str]) -> (bool, String) {
 }
 
 #[test]
+#[cfg_attr(not(tokio_unstable), ignore = "run it with `cargo test-sim`")]
 fn every_invariant_holds_and_changes_go_on_when_the_leaders_disk_is_full() {
     let (ok, _) = sim(&["--seed", "1", "--drill", "full-leader"]);
     assert!(ok, "the findings are in the output above");
 }
 
 #[test]
+#[cfg_attr(not(tokio_unstable), ignore = "run it with `cargo test-sim`")]
 fn a_worker_that_keeps_values_is_detected_with_the_same_trace_each_time() {
     let trace = || {
         let (_, output) = sim(&["--seed", "3", "--plant", "keeping-worker"]);

@@ -74,6 +74,10 @@ enum Task {
 }
 
 fn main() -> ExitCode {
+    if !cfg!(tokio_unstable) {
+        eprintln!("seeds cannot be repeated without `--cfg tokio_unstable`; run `cargo sim` without RUSTFLAGS");
+        return ExitCode::from(2);
+    }
     let done = match parse(std::env::args().skip(1)) {
         Some(Task::One(setup)) => return simulate(setup),
         Some(Task::Campaign { seeds, scenario, jobs }) => campaign::run(&seeds, scenario, jobs),

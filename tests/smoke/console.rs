@@ -13,6 +13,9 @@ const RIGHT: &str = "\u{1b}[C";
 
 #[test]
 fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
+    if !harness::skip::tasks_or_skip("a_secret_is_created_granted_rotated_and_revoked_by_keys") {
+        return;
+    }
     let demo = Demo::empty(&binary());
     let mut terminal = Terminal::open(&binary(), &["--host", &demo.host()], &[], 24, 80);
     terminal.shows("3/3 managers");

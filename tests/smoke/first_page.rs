@@ -67,6 +67,9 @@ fn look_at_console_after(command: &str, console: &mut Terminal) {
 
 #[test]
 fn every_command_and_key_of_the_first_page_does_what_the_page_shows() {
+    if !harness::skip::tasks_or_skip("every_command_and_key_of_the_first_page_does_what_the_page_shows") {
+        return;
+    }
     let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let demo = Demo::at(&binary(), &scratch.path().join("d"), &["--empty", "--managers", "1", "--workers", "2"]);
     let reader = Reader::new(&binary(), scratch.path(), Vec::new());

@@ -53,6 +53,9 @@ fn present(demo: &Demo, version: u64) -> Vec<Value> {
 
 #[test]
 fn a_secret_is_created_rotated_and_revoked() {
+    if !harness::skip::tasks_or_skip("a_secret_is_created_rotated_and_revoked") {
+        return;
+    }
     let demo = Demo::empty(&binary());
     let paths = web(&demo);
     for path in &paths {
@@ -135,6 +138,9 @@ fn acknowledged_changes_survive_a_power_cut() {
 
 #[test]
 fn secret_values_are_only_in_the_tasks_files() {
+    if !harness::skip::tasks_or_skip("secret_values_are_only_in_the_tasks_files") {
+        return;
+    }
     let mut demo = Demo::empty(&binary());
     let paths = web(&demo);
     let first = Canary::new(FIRST);

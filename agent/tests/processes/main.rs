@@ -21,7 +21,7 @@ use wardroom_agent::files::Files;
 use wardroom_api::v1::RunSpec;
 
 use support::{TIMEOUT, TestHost, is_gone, is_root, processes, task, until};
-use wardroom_workbench::skip::root_or_skip;
+use wardroom_workbench::skip::{root_or_skip, tasks_or_skip};
 
 const CANARY: &str = "WARDROOM_CANARY";
 /// The argument that starts this program as a worker, which a test then kills.
@@ -77,8 +77,10 @@ fn main() -> ExitCode {
             println!("{name}: test");
             continue;
         }
-        test(&runtime, &TestHost::new());
-        println!("test {name} ... ok");
+        if tasks_or_skip(name) {
+            test(&runtime, &TestHost::new());
+            println!("test {name} ... ok");
+        }
     }
     ExitCode::SUCCESS
 }

@@ -1,5 +1,4 @@
 //! Searches files, directories, archives, git histories and images for secret values, both in plain text and encoded.
-//! This code processes every scanned byte, so it is a separate crate that release builds can optimize for speed.
 
 mod digits;
 mod encodings;

@@ -81,7 +81,7 @@ impl PlantedBug {
         (Self::UnsyncedLeader, "unsynced-leader", &["I1", "I2"]),
         (Self::HiddenFailure, "hidden-failure", &["C"]),
         (Self::NoQuorumCheck, "no-quorum-check", &["P"]),
-        // openraft then computes a negative position. That panics in a debug build, and wraps around in others.
+        // openraft then computes a negative position. That panics, because the simulation has overflow checks.
         (Self::UnnoticedLoss, "unnoticed-loss", &["P", "N"]),
         (Self::FutureCertificate, "future-certificate", &["C"]),
         (Self::RemovedWorkerKeeps, "removed-worker-keeps", &["C"]),

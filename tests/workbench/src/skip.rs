@@ -27,6 +27,17 @@ pub fn root_or_skip(test: &str) -> bool {
     true
 }
 
+/// Returns whether a worker can start tasks here. As root, it mounts the secrets of each task, which the root of a plain
+/// container may not. Skips the test otherwise.
+pub fn tasks_or_skip(test: &str) -> bool {
+    let may_mount = || Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|run| run.status.success());
+    let can_start = !rustix::process::geteuid().is_root() || may_mount();
+    if !can_start {
+        skipped(test, "root", "CAP_SYS_ADMIN, or a user other than root");
+    }
+    can_start
+}
+
 /// Finds a program in `PATH`, or any file by its absolute path.
 pub fn find(name: impl AsRef<Path>) -> Option<PathBuf> {
     let directories = std::env::var_os("PATH")?;
