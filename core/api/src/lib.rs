@@ -13,6 +13,7 @@ mod host;
 pub mod host_files;
 pub mod job_claims;
 mod labels;
+pub mod legacy;
 mod method;
 pub mod net;
 mod objects;
@@ -63,10 +64,6 @@ pub use wardroom_text::{patterns, plural};
 pub const SOURCE: &str = "source/";
 /// Docker-style configs (files that are not sensitive) are stored as secrets whose names have this prefix.
 pub const CONFIG: &str = "config/";
-/// The first state format in which a cluster has [`v1::Monitoring`] and [`v1::Teams`].
-pub const MONITORING_FORMAT: u32 = 6;
-/// The first state format in which a cluster has [`v1::Credential`]s and can limit rotations to certain hours.
-pub const CREDENTIALS_FORMAT: u32 = 8;
 /// The label on the temporary service that a `run` command creates, if that command restarts its program whenever a
 /// secret gets a new value.
 pub const RESTARTS_LABEL: &str = "wardroom.restarts";

@@ -7,12 +7,9 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wardroom_api::v1;
+use wardroom_state::Feature;
 
 use crate::entry_limits::RESERVED_FOR_SMALL_ENTRIES;
-
-/// Managers that support this state format or a later one put their current time into every status that they send, even
-/// a repeated one. Only their clocks can be compared.
-pub(crate) const FIRST_FORMAT_WITH_CLOCK: u32 = 5;
 
 /// A manager's latest status, or the reason why there is none.
 #[derive(Clone, Debug)]
@@ -192,7 +189,7 @@ impl ManagerStatuses {
     /// because one of them runs a release that does not send its clock.
     pub(crate) fn has_no_other_clock(&self) -> bool {
         let table = self.0.borrow();
-        table.is_only_member || table.statuses().any(|(_, status)| status.format < FIRST_FORMAT_WITH_CLOCK)
+        table.is_only_member || table.statuses().any(|(_, status)| !Feature::CLOCK_IN_STATUS.is_in(status.format))
     }
 
     /// Forgets all managers that are not among Raft's `members`.

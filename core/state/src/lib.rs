@@ -7,7 +7,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | `apply/` | changes the state: one file for each kind of object |
+//! | `apply/` | changes the state: one file for each kind of object, and `legacy/` for earlier formats |
 //! | `invariants/` | checks that a state is consistent |
 //! | `snapshot/` | encodes, decodes and hashes a whole state |
 //! | `query/` | derives answers from the state |
@@ -16,7 +16,7 @@
 //! | [`validate`] | rejects input that must not enter the log |
 //! | [`refusal`] | every reason for which a command is refused |
 //! | [`model`] | the types of the objects |
-//! | `encoding/` | format numbers, and what all encodings share |
+//! | `encoding/` | format numbers, what each format has added, and what all encodings share |
 
 mod apply;
 pub mod command;
@@ -33,10 +33,10 @@ mod testing;
 pub mod validate;
 
 pub use command::{decode_proposal, encode_proposal};
-pub use encoding::{Damage, DecodeError, FORMAT, OLDEST_FORMAT};
+pub use encoding::{Damage, DecodeError, FORMAT, Feature, OLDEST_FORMAT, newest_format};
 pub use invariants::verify_chain;
 pub use query::secret_summary::SecretSummary;
 pub use refusal::{Noun, Refusal, RefusalKind};
 pub use snapshot::StateSnapshot;
+pub use store::State;
 pub use store::objects::Objects;
-pub use store::{Feature, State};

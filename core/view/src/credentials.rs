@@ -5,38 +5,14 @@
 //! leak reports all use these texts.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Credential, CredentialFailure, CredentialStage, CredentialUseEnd, Secret};
+use wardroom_api::v1::{Credential, CredentialStage, CredentialUseEnd, Secret};
 
+use crate::legacy;
 use crate::secrets::matches_version;
 
 /// The database accounts and keys that wardroom manages for the secret, oldest first.
-///
-/// Managers of earlier releases do not fill in `credentials`. They list only the keys that the retire hook has yet to
-/// revoke, so we convert those keys and append them.
 pub fn of_secret(secret: &Secret) -> Vec<Credential> {
-    let mut credentials = secret.credentials.clone();
-    let Some(hook) = &secret.retire_hook else { return credentials };
-
-    for pending_key in &hook.pending {
-        if secret.credentials.iter().any(|existing| existing.version == pending_key.number && is_key(existing)) {
-            continue;
-        }
-        let failure = if pending_key.error.is_empty() {
-            None
-        } else {
-            Some(CredentialFailure { error: pending_key.error.clone(), ..CredentialFailure::default() })
-        };
-        credentials.push(Credential {
-            secret_id: secret.id.clone(),
-            secret_name: secret.name.clone(),
-            version: pending_key.number,
-            hook: hook.name.clone(),
-            stage: CredentialStage::InUse.into(),
-            failure,
-            ..Credential::default()
-        });
-    }
-    credentials
+    secret.credentials.iter().cloned().chain(legacy::unrecorded_keys(secret)).collect()
 }
 
 /// The accounts and keys of the secret's earlier versions that wardroom has not finished disabling.

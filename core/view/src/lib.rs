@@ -17,6 +17,7 @@ pub mod format;
 pub mod grants;
 pub mod history;
 pub mod keys;
+mod legacy;
 pub mod managers;
 pub mod members;
 pub mod old_values;

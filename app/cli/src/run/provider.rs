@@ -6,8 +6,9 @@ use std::time::Duration;
 
 use wardroom_agent::manager_client::{CallFailure, Obstacle};
 use wardroom_agent::runner::{Runner, RunnerError};
+use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{CallError, CallKind, Cause, MONITORING_FORMAT, NO_LEADER, RENDERED_FILES_LABEL, RESTARTS_LABEL};
+use wardroom_api::{CallError, CallKind, Cause, NO_LEADER, RENDERED_FILES_LABEL, RESTARTS_LABEL};
 use wardroom_ca::RunnerToken;
 use wardroom_commands::arguments::{OnChange, RenderedFile, Run, Selection};
 use wardroom_commands::connection::endpoint::EnvLookup;
@@ -148,7 +149,7 @@ async fn request_for_local_worker(
     // List the output files of `render` in a label, so that the managers record them as copies of the secrets.
     if !arguments.renders.is_empty() && session.target.capabilities().keeps_access_history {
         let cluster = session.view(&[Kind::Cluster]).await?.cluster;
-        if cluster.is_some_and(|cluster| cluster.format < MONITORING_FORMAT) {
+        if cluster.is_some_and(|cluster| !cluster.supports(Feature::Monitoring)) {
             session.output.warn(
                 "until all managers are upgraded, the cluster keeps no record of rendered files, and a revoke will \
                  not list them",

@@ -12,10 +12,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{self, Kind, object};
-use wardroom_api::{
-    CallError, CallFuture, CallKind, Cause, Client, ClusterObject, ClusterView, MONITORING_FORMAT, Method,
-};
+use wardroom_api::{CallError, CallFuture, CallKind, Cause, Client, ClusterObject, ClusterView, Method};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::did_you_mean;
 
@@ -257,18 +256,18 @@ impl Session {
     /// that may need the user's attention. `Kind::Cluster` must come before `Monitoring` and `Teams` in `kinds`.
     async fn read_view(&self, kinds: &[Kind], summary: bool) -> Result<ClusterView, Report> {
         let mut snapshot = v1::Snapshot::default();
-        let mut cluster_format = 0;
+        let mut has_monitoring = false;
         for &kind in kinds {
             // The managers of a cluster with an older state format would refuse to list these kinds, so skip them.
-            // `cluster_format` is set below, when the cluster object arrives.
-            if matches!(kind, Kind::Monitoring | Kind::Teams) && cluster_format < MONITORING_FORMAT {
+            // `has_monitoring` is set below, when the cluster object arrives.
+            if matches!(kind, Kind::Monitoring | Kind::Teams) && !has_monitoring {
                 continue;
             }
             let response = self.objects(v1::ListRequest { kind: kind.into(), summary, ..Default::default() }).await?;
             if let Some(first) = response.objects.first()
                 && let Some(object::Kind::Cluster(cluster)) = &first.kind
             {
-                cluster_format = cluster.format;
+                has_monitoring = cluster.supports(Feature::Monitoring);
             }
             snapshot.objects.extend(response.objects);
             // `left_out` describes the secrets that a summary omits. Only the list of secrets has it.
@@ -316,7 +315,7 @@ impl Session {
             return Err(Self::not_on_docker_swarm(feature));
         }
         let view = self.view(kinds).await?;
-        if view.cluster.as_ref().is_none_or(|cluster| cluster.format < MONITORING_FORMAT) {
+        if view.cluster.as_ref().is_none_or(|cluster| !cluster.supports(Feature::Monitoring)) {
             return Err(Report::new(Exit::Conflict, format!("this cluster does not support {feature} yet"))
                 .hint("upgrade all managers first; `wardroom node ls` shows their versions"));
         }

@@ -11,6 +11,7 @@ pub mod create_cluster;
 mod earlier_clock;
 pub mod embedded_cluster;
 pub mod in_process_client;
+mod legacy;
 pub(super) mod manifest;
 mod node_care;
 pub mod temp_dir;

@@ -22,6 +22,7 @@ mod encryption;
 #[cfg(test)]
 mod tests;
 
+use crate::legacy;
 use wardroom_ca::{JoinToken, Root};
 use wardroom_keys::{MasterKey, SecretBytes, ValueContext, pem};
 use wardroom_state::model::cluster::Cluster;
@@ -33,8 +34,6 @@ pub use encryption::{BackupEncryption, BackupKey};
 
 const MAGIC: &[u8; 8] = b"WARDBKUP";
 const MASTER_KEY_BYTES: usize = 32;
-/// The oldest state format whose backups are written in file format 2.
-const FIRST_STATE_FORMAT_IN_FILE_FORMAT_2: u8 = 5;
 /// Maximum number of problems that the error for an inconsistent backup lists.
 const LISTED_PROBLEMS_MAX: usize = 5;
 
@@ -137,12 +136,6 @@ pub fn write(
     encryption::encrypt(&encode(content), encryption, out)
 }
 
-/// Returns the file format version for a backup of `state`. A state that is itself in an old format gets version 1, so
-/// that earlier releases can restore the backup.
-fn format_for(state: &State) -> u8 {
-    if state.format() < FIRST_STATE_FORMAT_IN_FILE_FORMAT_2 { 1 } else { 2 }
-}
-
 /// Encodes the plaintext of a backup, in the layout that the module's documentation describes.
 fn encode(content: &BackupContent<'_>) -> SecretBytes {
     let state_bytes = content.state.encode();
@@ -152,7 +145,7 @@ fn encode(content: &BackupContent<'_>) -> SecretBytes {
     let mut bytes = Vec::with_capacity(size_without_state + state_bytes.len());
 
     bytes.extend_from_slice(MAGIC);
-    bytes.push(format_for(content.state));
+    bytes.push(legacy::backup_format(content.state));
     bytes.extend_from_slice(content.master_key.expose());
     bytes.extend_from_slice(&content.state.index().to_le_bytes());
     bytes.extend_from_slice(&content.created_at_ms.to_le_bytes());
@@ -194,7 +187,7 @@ fn decode(bytes: &[u8]) -> Result<DecryptedBackup, BackupError> {
     let digest_matches = reader.take_array::<32>()? == state.digest();
     // An earlier release wrote file format 1 even for newer states, and computed their digest differently. Such a
     // digest cannot be compared. The encryption is authenticated, so damage is still detected.
-    let is_digest_comparable = format >= format_for(&state);
+    let is_digest_comparable = format >= legacy::backup_format(&state);
     if (is_digest_comparable && !digest_matches) || !reader.remaining.is_empty() || state.index() != index {
         return Err(BackupError::Damaged);
     }

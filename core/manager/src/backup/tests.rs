@@ -282,7 +282,7 @@ fn the_digest_is_checked_unless_it_is_of_another_kind() {
         let content =
             BackupContent { cluster_id: CLUSTER, created_at_ms: 5, state, master_key: &master_key.danger_expose() };
         let mut bytes = encode(&content).expose().to_vec();
-        assert_eq!((bytes[MAGIC.len()], &decode(&bytes).unwrap().state), (format_for(state), state));
+        assert_eq!((bytes[MAGIC.len()], &decode(&bytes).unwrap().state), (legacy::backup_format(state), state));
         bytes[MAGIC.len()] = format;
         *bytes.last_mut().unwrap() ^= 1;
         decode(&bytes).is_ok()

@@ -15,7 +15,7 @@ use tonic::Request;
 use tower::ServiceExt;
 use wardroom_api::audit;
 use wardroom_api::channel::CALL_DEADLINE;
-use wardroom_state::State;
+use wardroom_state::Feature;
 use wardroom_state::command::Command;
 
 use crate::auth::authorize::short_method_name;
@@ -192,13 +192,13 @@ pub(crate) async fn run(denied_calls: DeniedCalls, proposer: Proposer) {
 
 /// Writes the audit record for one counter. Returns `false` if it has to be retried.
 ///
-/// Only the leader can write the record, so a follower forwards it. While the cluster state's format is below 4, the
+/// Only the leader can write the record, so a follower forwards it. During an upgrade, the
 /// leader may run a release that does not accept forwarded records. The follower then repeats the denied call on the
 /// leader, which denies and records it.
 async fn write_record(proposer: &Proposer, counter: &Counter) -> bool {
     let other_leader = proposer.other_leader();
     if let Some(leader) = &other_leader
-        && !proposer.local.replica.read(State::has_format_4)
+        && !proposer.local.replica.read(|state| state.supports(Feature::FORWARDED_PROPOSALS))
     {
         return repeat_on_leader(proposer, leader, counter).await;
     }

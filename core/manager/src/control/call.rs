@@ -5,14 +5,15 @@ use std::ops::Deref;
 
 use tokio::sync::mpsc;
 use wardroom_api::RpcRequest;
-use wardroom_state::State;
 use wardroom_state::command::{Command, Proposal};
+use wardroom_state::{Feature, State};
 
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
 use crate::auth::team_rules::{self, TeamRuleError};
 use crate::context::Context;
 use crate::control::plan::{Health, Plan};
+use crate::legacy::NeedsUpgrade;
 use crate::propose::local::Committed;
 use crate::raft::ProposeError;
 use crate::wire::error::Failure;
@@ -100,10 +101,15 @@ impl Call {
         self.proposer.propose(self.caller.actor(), command).await
     }
 
+    /// Fails unless all managers support what the call asks for.
+    pub(crate) fn require(&self, request: NeedsUpgrade) -> Result<(), Failure> {
+        Ok(self.replica.read(|state| request.check(state))?)
+    }
+
     /// Proposes the commands in order, as a single Raft entry if the cluster's format allows that. Returns the Raft
     /// index of the last entry, or the current index if `commands` is empty.
     pub(crate) async fn propose_all(&self, mut commands: Vec<Command>) -> Result<u64, Failure> {
-        if commands.len() > 1 && self.replica.read(State::has_format_4) {
+        if commands.len() > 1 && self.replica.read(|state| state.supports(Feature::COMMAND_GROUPS)) {
             commands = vec![Command::All(commands)];
         }
         let mut index = self.replica.index();

@@ -22,8 +22,8 @@ use crate::control::secrets::{self, rotations, scan, source_checks, unconfirmed_
 use crate::control::services::{self, deployments, logs};
 use crate::control::watch::Watcher;
 use crate::control::{forward, list, operators, rehearsal, teams};
+use crate::legacy;
 use crate::status_table::StatusEntry;
-use crate::wire;
 use crate::wire::error::Failure;
 
 pub(super) struct ControlHandler {
@@ -63,7 +63,7 @@ type RpcResult<M> = Result<Response<<M as Method>::Answer>, Status>;
 /// Refuses grants with `on-change=auto` while any manager is too old to support that setting. This must run before the
 /// request is forwarded, because an old leader would accept the grants without complaint.
 fn check_on_change<'a>(context: &Context, grants: impl IntoIterator<Item = &'a v1::Grant>) -> Result<(), Failure> {
-    context.replica.read(|state| wire::check_on_change(state, grants))
+    Ok(context.replica.read(|state| legacy::check_on_change(state, grants))?)
 }
 
 #[tonic::async_trait]
@@ -145,7 +145,7 @@ impl Control for ControlHandler {
         let context = &self.context;
         let caller = Caller::from_request(&request);
         let request = request.get_ref();
-        let managers = if request.managers { Some(context.managers.subscribe()) } else { None };
+        let managers = request.managers.then(|| context.managers.subscribe());
         let watcher = Watcher::new(context.replica.clone(), context.time.clone(), caller, request, managers);
         let messages = stream::unfold(watcher, |mut watcher| async move {
             let message = watcher.next().await?;

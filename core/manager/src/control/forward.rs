@@ -5,7 +5,7 @@
 //! secrets skip the catching up ([`write_without_catch_up`]).
 //!
 //! The whole call is forwarded instead, on behalf of the caller, if only the leader can handle it, if a manager does
-//! not support format 4, or if this manager cannot keep up with the leader.
+//! not accept forwarded proposals, or if this manager cannot keep up with the leader.
 //!
 //! Either way, this manager applies the change before it answers, so that the caller's next read includes it.
 
@@ -21,7 +21,7 @@ use wardroom_api::channel::{self, CALL_DEADLINE};
 use wardroom_api::v1::control_client::ControlClient;
 use wardroom_api::{ChangeAnswer, Method, Plaintext, is_not_leader};
 use wardroom_keys::SecretBytes;
-use wardroom_state::State;
+use wardroom_state::Feature;
 
 use crate::auth::caller::Caller;
 use crate::auth::team_rules;
@@ -124,10 +124,11 @@ async fn may_skip_catch_up(context: &Context, leadership: &Leadership) -> bool {
 
 /// Whether this manager can run a write's handler itself, instead of forwarding the whole request to the leader.
 ///
-/// All managers must be new enough to accept forwarded proposals (format 4), and this manager needs enough disk space
+/// All managers must be new enough to accept forwarded proposals, and this manager needs enough disk space
 /// to keep up with the log.
 async fn can_run_write_handler_here(context: &Context) -> bool {
-    context.replica.read(State::has_format_4) && context.consensus.log.check_space(0).await == DiskSpace::Enough
+    context.replica.read(|state| state.supports(Feature::FORWARDED_PROPOSALS))
+        && context.consensus.log.check_space(0).await == DiskSpace::Enough
 }
 
 /// Runs the handler of a write on the leader, which may be this manager. Retries until the call's deadline if the

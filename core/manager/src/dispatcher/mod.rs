@@ -128,7 +128,7 @@ impl DispatcherHandler {
         if !swarms.is_empty() && self.context.replica.read(|state| state.supports(Feature::SWARM_REPORTS)) {
             return Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms };
         }
-        if !reads.is_empty() && self.context.replica.read(State::has_format_4) {
+        if !reads.is_empty() && self.context.replica.read(|state| state.supports(Feature::READS)) {
             return Command::ReportWithReads { node, tasks, receipts, reads, inventory };
         }
         Command::Report { node, tasks, receipts, inventory }
@@ -143,10 +143,8 @@ impl DispatcherHandler {
             .take(NODE_INFO_ENTRIES_MAX)
             .map(|(key, value)| (key.clone(), value.clone()))
             .collect();
-        let has_changed = self.context.replica.read(|state| {
-            let can_store_info = state.has_format_4();
-            can_store_info && *state.node_info(node) != info
-        });
+        let has_changed =
+            self.context.replica.read(|state| state.supports(Feature::NODE_INFO) && *state.node_info(node) != info);
         if !has_changed {
             return;
         }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::sync::watch;
 use tokio::time::Instant;
-use wardroom_state::State;
+use wardroom_state::Feature;
 use wardroom_state::command::Command;
 
 use crate::cluster_time::TOLERANCE_MS;
@@ -92,7 +92,7 @@ async fn correct_cluster_time(context: &Context, clocks_ms: i64, ahead_ms: i64) 
         context.time.set_ahead(clocks_ms);
         return;
     }
-    let can_set_back = context.replica.read(State::format) >= Command::SetTimeBack.format();
+    let can_set_back = context.replica.read(|state| state.supports(Feature::SETTING_TIME_BACK));
     if can_set_back && let Err(error) = context.proposer.local.set_time_back(clocks_ms).await {
         tracing::warn!(%error, ahead_ms, "cannot set the cluster's time back yet");
     }

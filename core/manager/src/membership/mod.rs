@@ -19,11 +19,11 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tonic::Status;
 use wardroom_api::{Backoff, channel, v1};
-use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::{NodeState, Role};
+use wardroom_state::{Feature, State};
 
 use crate::context::Context;
 use crate::net::Peer;
@@ -220,8 +220,7 @@ async fn carry_out(context: &Context, change: &Change, view: &MembershipView) ->
 fn set_role_command(state: &State, node_id: &NodeId, role: Role) -> Command {
     let set_role = Command::SetRole { node: node_id.clone(), role, certificate: None };
     let address = state.nodes().get(node_id).map(|node| node.address.clone()).unwrap_or_default();
-    let can_combine_commands = state.has_format_4();
-    if role == Role::Manager || address.is_empty() || !can_combine_commands {
+    if role == Role::Manager || address.is_empty() || !state.supports(Feature::COMMAND_GROUPS) {
         return set_role;
     }
     Command::All(vec![set_role, Command::SetNodeAddress { node: node_id.clone(), address }])

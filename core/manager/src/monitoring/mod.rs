@@ -21,8 +21,7 @@ mod unrecorded;
 mod values;
 
 use tokio::sync::watch;
-use wardroom_api::MONITORING_FORMAT;
-use wardroom_state::State;
+use wardroom_state::Feature;
 use wardroom_state::command::{Command, MonitoringChange};
 use wardroom_state::event::ObjectKey;
 
@@ -32,7 +31,7 @@ use crate::replica::{Applied, next_change};
 /// Runs all monitoring loops while this manager leads. They start once the state's format supports monitoring.
 pub(crate) async fn lead(context: Context) {
     let mut applied = context.replica.subscribe();
-    while u32::from(context.replica.read(State::format)) < MONITORING_FORMAT {
+    while !context.replica.read(|state| state.supports(Feature::MONITORING)) {
         if !next_change(&mut applied, affects_monitoring).await {
             return;
         }

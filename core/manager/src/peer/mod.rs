@@ -16,12 +16,13 @@ use tokio_util::task::AbortOnDropHandle;
 use tonic::{Request, Response, Status, Streaming};
 use wardroom_api::v1::peer_server::{Peer as PeerService, PeerServer};
 use wardroom_api::{channel, v1};
+use wardroom_state::Feature;
 
 use crate::auth::caller::Caller;
 use crate::context::Context;
 use crate::net::Peer;
 use crate::net::channel_pool::{ChannelPool, Lane};
-use crate::status_table::{FIRST_FORMAT_WITH_CLOCK, ManagerStatuses, StatusEntry};
+use crate::status_table::{ManagerStatuses, StatusEntry};
 
 /// Interval after which an unchanged status is sent again, to show that the manager is running.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(2);
@@ -222,7 +223,7 @@ async fn follow_until_error(managers: &ManagerStatuses, peer: &Peer, channels: &
             return FollowError::OtherManager { address: peer.address.clone() };
         }
         // Managers of older versions do not update the time in a repeated status, so their clocks are ignored.
-        if status.format >= FIRST_FORMAT_WITH_CLOCK {
+        if Feature::CLOCK_IN_STATUS.is_in(status.format) {
             managers.record_clock(&peer.node_id, status.at_ms);
         }
         managers.record_status(&peer.node_id, StatusEntry::Status(Arc::new(status)));

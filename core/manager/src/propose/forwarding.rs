@@ -17,6 +17,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tonic::{Request, Status};
 use wardroom_api::v1;
+use wardroom_state::Feature;
 use wardroom_state::command::{Actor, Command, Proposal};
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::Node;
@@ -401,8 +402,11 @@ impl Proposer {
         match self.channels.call(leader, Lane::Urgent, v1::ProposeRequest::default(), time_limit).await {
             Ok(response) => Some(response),
             // A leader that runs wardroom's first release does not know this request and refuses it. Pretend that there
-            // is nothing to catch up on. Once the state has format 4, no manager can be that old.
-            Err(status) if was_refused(&status) && !self.local.replica.read(State::has_format_4) => {
+            // is nothing to catch up on.
+            Err(status)
+                if was_refused(&status)
+                    && !self.local.replica.read(|state| state.supports(Feature::FORWARDED_PROPOSALS)) =>
+            {
                 Some(v1::ProposeResponse { taken: true, ..v1::ProposeResponse::default() })
             }
             Err(_) => None,

@@ -7,11 +7,11 @@
 use std::collections::BTreeSet;
 
 use wardroom_keys::{SecretBytes, normalize_to_utf8};
-use wardroom_state::State;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::credential::{Identity, Kind};
 use wardroom_state::model::ids::{SecretId, VersionId};
 use wardroom_state::model::secret::{Secret, Version};
+use wardroom_state::{Feature, State};
 
 use crate::context::Context;
 use crate::secret_values;
@@ -19,7 +19,7 @@ use crate::sources::requests::{SourcePath, database_path, issuing_source_path};
 
 /// Whether the cluster's format is new enough to record which database account or key each version of a secret is.
 pub(crate) fn supports_credential_records(state: &State) -> bool {
-    u32::from(state.format()) >= wardroom_api::CREDENTIALS_FORMAT
+    state.supports(Feature::CREDENTIALS)
 }
 
 /// A value that is about to become the current version.

@@ -76,7 +76,7 @@ async fn a_follower_s_denied_calls_are_recorded_before_all_managers_are_upgraded
             records.any(|record| record.actor == "worker:w1" && record.detail.ends_with("(3 times)"))
         })
         .await;
-    assert!(!follower.replica().read(State::has_format_4));
+    assert!(follower.replica().read(State::format) < 4);
 }
 
 #[tokio::test]

@@ -1,5 +1,6 @@
 //! Defines the reasons why a call can fail, and maps each to a gRPC code.
 
+use crate::legacy::NeedsUpgrade;
 use std::io;
 
 use tonic::{Code, Status};
@@ -54,6 +55,12 @@ impl Failure {
 
     pub(crate) fn conflict(text: impl Into<String>) -> Self {
         Self::Refused { kind: RefusalKind::Conflict, text: text.into() }
+    }
+}
+
+impl From<NeedsUpgrade> for Failure {
+    fn from(request: NeedsUpgrade) -> Self {
+        Self::precondition(request.to_string())
     }
 }
 

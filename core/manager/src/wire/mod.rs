@@ -37,8 +37,8 @@ pub(crate) use monitoring::{former_operator_to_proto, monitoring_to_proto};
 pub(crate) use networks::{add_shared_network_settings, encode_network_settings};
 pub(crate) use objects::{audit_record_to_proto, changes_to_proto, objects_of_kind, secret_summary};
 pub(crate) use requests::{
-    WorkerReport, check_on_change, granted_reference, report_from_proto, requested_grant, requested_schedule,
-    requested_service_spec, requested_template, validate_spec,
+    WorkerReport, granted_reference, report_from_proto, requested_grant, requested_schedule, requested_service_spec,
+    requested_template, validate_spec,
 };
 pub(crate) use run_spec::{
     controls_machine, networks_created_by_workers, registry_credentials, run_spec_to_proto,

@@ -1,16 +1,16 @@
 //! Converts findings, alert receivers and backup records to API messages. A receiver's full address and signing key are
 //! left out.
 
-use wardroom_api::{MONITORING_FORMAT, v1};
-use wardroom_state::State;
+use wardroom_api::v1;
 use wardroom_state::model::monitoring::{Backup, BackupSchedule, Finding, FormerOperator, Forwarder, Mute, Receiver};
+use wardroom_state::{Feature, State};
 
 use super::enums::SameNames;
 
 /// Converts the monitoring state to its API message. Returns `None` if the cluster's state format is too old to have
 /// monitoring.
 pub(crate) fn monitoring_to_proto(state: &State) -> Option<v1::Monitoring> {
-    if u32::from(state.format()) < MONITORING_FORMAT {
+    if !state.supports(Feature::MONITORING) {
         return None;
     }
     let monitoring = state.monitoring();

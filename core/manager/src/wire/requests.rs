@@ -14,6 +14,7 @@ use wardroom_state::model::unconfirmed_copy::Syncing;
 use wardroom_state::refusal::Refusal;
 use wardroom_state::{Feature, State, validate};
 
+use crate::legacy;
 use crate::wire::enums::SameNames;
 use crate::wire::error::Failure;
 use crate::wire::limits;
@@ -142,10 +143,10 @@ fn requested_on_change(state: &State, grant: &v1::Grant, existing: Option<&Grant
     match grant.on_change() {
         v1::OnChange::Unspecified => match existing {
             Some(existing) => Ok(existing.on_change.clone()),
-            None => Ok(default_on_change(state)),
+            None => Ok(legacy::default_on_change(state)),
         },
         v1::OnChange::Auto => {
-            check_on_change(state, [grant])?;
+            legacy::check_on_change(state, [grant])?;
             Ok(OnChange::Auto)
         }
         v1::OnChange::Restart => Ok(OnChange::Restart),
@@ -158,24 +159,6 @@ fn requested_on_change(state: &State, grant: &v1::Grant, existing: Option<&Grant
         }
         v1::OnChange::Swap => Ok(OnChange::Swap),
     }
-}
-
-/// Refuses `on-change=auto` until all managers support it, because an older leader would treat it as `swap`.
-pub(crate) fn check_on_change<'a>(
-    state: &State,
-    grants: impl IntoIterator<Item = &'a v1::Grant>,
-) -> Result<(), Failure> {
-    let uses_auto = grants.into_iter().any(|grant| grant.on_change() == v1::OnChange::Auto);
-    if uses_auto && !state.has_format_4() {
-        return Err(Failure::precondition(
-            "on-change=auto is not supported by all managers; upgrade the older ones, or use swap or restart",
-        ));
-    }
-    Ok(())
-}
-
-fn default_on_change(state: &State) -> OnChange {
-    if state.has_format_4() { OnChange::Auto } else { OnChange::Swap }
 }
 
 /// Finds the secret of a grant. The error for a missing secret has Docker's text.

@@ -220,7 +220,7 @@ fn unconfirmed_copy_to_proto(state: &State, key: &FileRecordKey) -> v1::Unconfir
 }
 
 /// Describes a secret file that may remain on a removed node, if the state has stored no such description. It stores
-/// none before state format 6, or once it has reached its limit of them.
+/// none in an older format, or once it has reached its limit of them.
 fn copy_on_removed_node(state: &State, key: &FileRecordKey) -> UnconfirmedCopy {
     let hostname = match state.removed().get(key.node.as_str()) {
         Some(node) => node.name.clone(),

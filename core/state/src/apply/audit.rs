@@ -10,11 +10,11 @@ use wardroom_records::audit::{DeniedCall, Encoded, Event, Receipt, ReceiptKind};
 pub(super) use wardroom_text::plural::counted;
 
 use super::transaction::Transaction;
+use crate::encoding::Feature;
 use crate::event::ObjectKey;
 use crate::model::audit::{AUDIT_KEPT, AuditRecord};
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::NodeId;
-use crate::store::Feature;
 
 impl Transaction<'_> {
     pub(super) fn audit_event(&mut self, event: &Event<'_>) {
@@ -41,12 +41,12 @@ impl Transaction<'_> {
         detail: impl Into<String>,
     ) {
         self.drop_oldest_audit_records();
-        let old_length = self.state.base.audit_length;
-        let old_head = self.state.base.audit_head;
+        let old_length = self.state.monitoring.audit_length;
+        let old_head = self.state.monitoring.audit_head;
         self.on_undo(move |state| {
-            state.base.audit.pop_back();
-            state.base.audit_length = old_length;
-            state.base.audit_head = old_head;
+            state.monitoring.audit.pop_back();
+            state.monitoring.audit_length = old_length;
+            state.monitoring.audit_head = old_head;
         });
 
         let mut record = AuditRecord {
@@ -64,27 +64,27 @@ impl Transaction<'_> {
         };
         record.hash = record.expected_hash();
 
-        self.state.base.audit_head = record.hash;
-        self.state.base.audit_length = record.sequence;
-        self.state.base.audit.push_back(&record);
+        self.state.monitoring.audit_head = record.hash;
+        self.state.monitoring.audit_length = record.sequence;
+        self.state.monitoring.audit.push_back(&record);
         self.emit_change(ObjectKey::Audit(record.sequence));
     }
 
-    /// Makes space for one more record if the audit log is full. Since format 5, a dropped record that describes an
+    /// Makes space for one more record if the audit log is full. A dropped record that describes an
     /// operator's change is not deleted, but moved to an archive (`earlier_changes`).
     fn drop_oldest_audit_records(&mut self) {
-        while self.state.base.audit.len() >= AUDIT_KEPT {
-            let Some(oldest) = self.state.base.audit.pop_front() else { return };
+        while self.state.monitoring.audit.len() >= AUDIT_KEPT {
+            let Some(oldest) = self.state.monitoring.audit.pop_front() else { return };
             let archive_undo = if self.state.supports(Feature::AUDIT_ARCHIVE) {
-                self.state.format5.earlier_changes.archive(&oldest)
+                self.state.monitoring.earlier_changes.archive(&oldest)
             } else {
                 None
             };
             self.on_undo(move |state| {
                 if let Some(archive_undo) = archive_undo {
-                    state.format5.earlier_changes.undo_archive(archive_undo);
+                    state.monitoring.earlier_changes.undo_archive(archive_undo);
                 }
-                state.base.audit.push_front(&oldest);
+                state.monitoring.audit.push_front(&oldest);
             });
         }
     }
@@ -125,14 +125,14 @@ impl Transaction<'_> {
 
 /// Writes an audit record for an API request that was denied.
 ///
-/// Since format 6, it also increases the cluster's count of denied requests. The count can grow by more than 1, because
+/// It also increases the cluster's count of denied requests. The count can grow by more than 1, because
 /// the `reason` of repeated requests ends with their number, as in `(40 times)`.
 pub(super) fn note_refusal(transaction: &mut Transaction<'_>, method: &str, reason: &str) {
     transaction.audit_outcome(DeniedCall::ACTION, shorten(method, 200), Outcome::Denied, shorten(reason, 500));
     if transaction.state.supports(Feature::DENIED_CALL_COUNT) {
-        let old_count = transaction.state.format6.refusals;
-        transaction.state.format6.refusals = old_count.saturating_add(DeniedCall::parse(reason).count.into());
-        transaction.on_undo(move |state| state.format6.refusals = old_count);
+        let old_count = transaction.state.monitoring.refusals;
+        transaction.state.monitoring.refusals = old_count.saturating_add(DeniedCall::parse(reason).count.into());
+        transaction.on_undo(move |state| state.monitoring.refusals = old_count);
     }
 }
 

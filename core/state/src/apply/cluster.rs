@@ -1,4 +1,4 @@
-//! Creates the cluster, and changes its settings, join tokens, root certificates, networks and format.
+//! Creates the cluster, and changes its settings, join tokens, root certificates and networks.
 
 use std::collections::BTreeSet;
 
@@ -6,15 +6,13 @@ use super::audit::{ChangeList, counted, format_duration, shorten};
 use super::check_unchanged;
 use super::transaction::Transaction;
 use crate::command::{RotateRoot, UpdateCluster};
-use crate::encoding::OLDEST_FORMAT;
+use crate::encoding::Feature;
 use crate::event::ObjectKey;
 use crate::model::cluster::{Cluster, JoinToken, RetiringRoot};
 use crate::model::network::Network;
 use crate::model::node::{Node, Role};
-use crate::model::operator::OperatorRole;
 use crate::refusal::{Noun, Refusal};
 use crate::store::indexes::{NETWORKS, RESTORE_CONFIRMED};
-use crate::store::{Feature, Format5};
 use crate::validate;
 
 /// Creates the cluster with its first nodes.
@@ -31,7 +29,7 @@ pub(super) fn bootstrap(transaction: &mut Transaction<'_>, cluster: &Cluster, no
         return Err(Refusal::TokenInvalid);
     }
 
-    transaction.state.base.cluster = Some(Cluster { version_index: transaction.index, ..cluster.clone() });
+    transaction.state.cluster = Some(Cluster { version_index: transaction.index, ..cluster.clone() });
     transaction.emit_change(ObjectKey::Cluster);
     for node in nodes {
         transaction.insert(node.id.clone(), node.clone());
@@ -164,10 +162,8 @@ pub(super) fn set_refuse_env(transaction: &mut Transaction<'_>, refuse_env: bool
 /// Sets whether operators who are not admins may run programs on manager nodes, if those programs would have access to
 /// the machine itself.
 pub(super) fn allow_operators_on_managers(transaction: &mut Transaction<'_>, allowed: bool) {
-    if transaction.state.supports(Feature::OPERATORS_ON_MANAGERS_POLICY)
-        && transaction.state.operators_on_managers() != allowed
-    {
-        transaction.set_unhashed_field(|state| &mut state.format5.operators_on_managers, allowed);
+    if transaction.state.operators_on_managers() != allowed {
+        transaction.set_unhashed_field(|state| &mut state.access.operators_on_managers, allowed);
         audit_allowed_or_refused(transaction, "operators' programs on managers", allowed);
     }
 }
@@ -178,66 +174,13 @@ pub(super) fn audit_allowed_or_refused(transaction: &mut Transaction<'_>, featur
     transaction.audit("cluster.update", transaction.cluster_name(), format!("{feature} {policy}"));
 }
 
-/// Upgrades the state to the format version `new_format`, and initializes the data that the new formats add. Does
-/// nothing if the state already has that format or a newer one.
-///
-/// The log entry with this command is itself written in the new format. A manager that is too old for the format
-/// therefore cannot decode the entry.
-pub(super) fn raise_format(transaction: &mut Transaction<'_>, new_format: u8) {
-    let old_format = transaction.state.format();
-    if new_format <= old_format {
-        return;
-    }
-    // A new cluster raises its format right after it is created, when the audit log has only one record. That is not an
-    // upgrade of an existing cluster.
-    let is_upgrade = transaction.state.audit_length() > 1;
-
-    let added_formats = old_format + 1..=new_format;
-    if added_formats.contains(&5) {
-        initialize_format5(transaction);
-    }
-    // This changes the format. It must come before the backfills below, which store nothing in an older format.
-    transaction.set_unhashed_field(|state| &mut state.format_offset, new_format - OLDEST_FORMAT);
-    if added_formats.contains(&6) {
-        transaction.emit_change(ObjectKey::Monitoring);
-        transaction.emit_change(ObjectKey::Teams);
-        super::unconfirmed_copy::backfill_removed_nodes(transaction);
-    }
-    if added_formats.contains(&7) {
-        super::suspect_machine::backfill(transaction);
-        super::operator::history::begin(transaction, is_upgrade);
-    }
-
-    // Earlier releases write an audit record for every raise to format 4, even in a new cluster. Do the same here,
-    // because all managers must end up with the same audit log.
-    if is_upgrade || new_format < 5 {
-        let manager_count = transaction.state.nodes().values().filter(|node| node.role == Role::Manager).count();
-        let detail =
-            format!("format {old_format} -> {new_format}, understood by {}", counted(manager_count, "manager"));
-        transaction.audit("cluster.upgrade", transaction.cluster_name(), detail);
-    }
-}
-
-/// Derives the settings that format 5 adds from the state before the upgrade.
-fn initialize_format5(transaction: &mut Transaction<'_>) {
-    // Earlier formats let operators run programs on managers, so a cluster that has operators keeps allowing it.
-    let has_operators = transaction.state.operators().values().any(|operator| operator.role == OperatorRole::Operator);
-    let format5 = Format5 {
-        operators_on_managers: has_operators,
-        // If the cluster was restored recently, its changes in other systems stay suspended.
-        outside_held_since_ms: transaction.state.inferred_restore_time_ms(),
-        ..Format5::default()
-    };
-    transaction.set_unhashed_field(|state| &mut state.format5, format5);
-}
-
 /// Stops this cluster from making changes in other systems, such as setting new database passwords.
 ///
 /// This is done after a restore. The original cluster may still be running, and the two would overwrite each other's
 /// changes.
 pub(super) fn suspend_external_changes(transaction: &mut Transaction<'_>) {
     if transaction.state.supports(Feature::RESTORE_RECORD) {
-        transaction.set_unhashed_field(|state| &mut state.format5.outside_held_since_ms, Some(transaction.now_ms));
+        transaction.set_unhashed_field(|state| &mut state.outside_held_since_ms, Some(transaction.now_ms));
     }
 }
 
@@ -245,15 +188,15 @@ pub(super) fn suspend_external_changes(transaction: &mut Transaction<'_>) {
 ///
 /// These changes are suspended after a restore, until an admin confirms that the original cluster no longer runs.
 pub(super) fn confirm_old_cluster_gone(transaction: &mut Transaction<'_>) {
-    let is_suspended = transaction.state.format5.outside_held_since_ms.is_some();
+    let is_suspended = transaction.state.outside_held_since_ms.is_some();
     if !is_suspended {
         return;
     }
-    transaction.set_unhashed_field(|state| &mut state.format5.outside_held_since_ms, None);
+    transaction.set_unhashed_field(|state| &mut state.outside_held_since_ms, None);
     if transaction.state.supports(Feature::RESTORE_CONFIRMATION_TIME) {
         transaction.set_hashed_field(
             RESTORE_CONFIRMED,
-            |state| &mut state.format8.restore_confirmed_at_ms,
+            |state| &mut state.restore_confirmed_at_ms,
             ObjectKey::Cluster,
             transaction.now_ms,
         );
@@ -345,11 +288,7 @@ pub(super) fn retire_root(transaction: &mut Transaction<'_>, fingerprint: &str) 
     Ok(())
 }
 
-/// Creates a network. Networks exist only since state format 5, so in an older format this does nothing.
 pub(super) fn create_network(transaction: &mut Transaction<'_>, name: &str, settings: &[u8]) -> Result<(), Refusal> {
-    if !transaction.state.supports(Feature::NETWORKS) {
-        return Ok(());
-    }
     if transaction.state.networks().contains_key(name) {
         return Err(Refusal::NameTaken { noun: Noun::Network, name: name.to_owned() });
     }
@@ -360,11 +299,8 @@ pub(super) fn create_network(transaction: &mut Transaction<'_>, name: &str, sett
     Ok(())
 }
 
-/// Removes a network that no service uses. Does nothing before format 5.
+/// Removes a network that no service uses.
 pub(super) fn remove_network(transaction: &mut Transaction<'_>, name: &str) -> Result<(), Refusal> {
-    if !transaction.state.supports(Feature::NETWORKS) {
-        return Ok(());
-    }
     if !transaction.state.networks().contains_key(name) {
         return Err(Refusal::NotFound { noun: Noun::Network, reference: name.to_owned() });
     }
@@ -380,6 +316,6 @@ pub(super) fn remove_network(transaction: &mut Transaction<'_>, name: &str) -> R
 
 /// Stores a network, or deletes it if `new` is `None`.
 pub(super) fn set_network(transaction: &mut Transaction<'_>, name: &str, new: Option<Network>) {
-    transaction.set_map_entry(NETWORKS, |state| &mut state.format5.networks, &name.to_owned(), new);
+    transaction.set_map_entry(NETWORKS, |state| &mut state.services.networks, &name.to_owned(), new);
     transaction.emit_change(ObjectKey::Cluster);
 }

@@ -25,11 +25,11 @@ use wardroom_records::audit::ReceiptKind;
 use super::audit::Outcome;
 use super::transaction::Transaction;
 use super::{unconfirmed_copy, version};
+use crate::encoding::Feature;
 use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState};
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::node::Node;
 use crate::model::task::{SecretFile, TaskState};
-use crate::store::Feature;
 
 /// The message that a file record gets if its node is removed before it has confirmed that the file is erased.
 const UNCONFIRMED: &str = "node removed before it confirmed";
@@ -153,7 +153,7 @@ pub(super) fn order_erasure(transaction: &mut Transaction<'_>, key: &FileRecordK
     true
 }
 
-/// Whether the node has left the cluster, and has therefore erased all its files. Always false before format 4.
+/// Whether the node has left the cluster, and has therefore erased all its files.
 fn has_node_left(transaction: &Transaction<'_>, node: &NodeId) -> bool {
     transaction.state.supports(Feature::ERASURE_BY_LEAVING)
         && transaction.state.nodes().get(node).is_some_and(Node::has_left)
@@ -218,7 +218,7 @@ fn clean_up_after_last_receipt(transaction: &mut Transaction<'_>, key: &FileReco
 /// Marks the files of a finished task as erased if the worker never reported writing them.
 ///
 /// A record that is `Failed` and has a pending erasure is ambiguous: it may be the erasure that failed, and not the
-/// delivery. Since format 5, such a record therefore keeps waiting for the worker's receipt. The exception is a task
+/// delivery. Such a record therefore keeps waiting for the worker's receipt. The exception is a task
 /// that the worker rejected, because that task never had its files.
 pub(super) fn mark_undelivered_as_erased(transaction: &mut Transaction<'_>, task: &TaskId, detail: &str) {
     let had_files = transaction.state.tasks().get(task).is_some_and(|task| task.status.state != TaskState::Rejected);

@@ -11,7 +11,7 @@
 //! - Every object that changes visibly appears in the returned events, because workers and clients never poll.
 //! - A log entry of an earlier format gives the same state as it did in the release that wrote it. Old and new managers
 //!   share one log during an upgrade, so new behavior is guarded by [`State::supports`]. This includes the order of
-//!   checks, and the order and text of audit records, which are hashed.
+//!   checks, and the order and text of audit records, which are hashed. `legacy` has the rules of earlier formats.
 //!
 //! # Assumptions
 //!
@@ -36,6 +36,7 @@ mod admit;
 mod audit;
 mod cluster;
 mod file_record;
+mod legacy;
 mod manager_keys;
 mod monitoring;
 mod node;
@@ -88,7 +89,7 @@ impl State {
 
     /// Returns the object with this id, or a `NotFound` refusal.
     fn require<I: Id + fmt::Display>(&self, id: &I) -> Result<&I::Object, Refusal> {
-        I::objects(&self.base).get(id).ok_or_else(|| Refusal::NotFound { noun: I::NOUN, reference: id.to_string() })
+        I::objects(self).get(id).ok_or_else(|| Refusal::NotFound { noun: I::NOUN, reference: id.to_string() })
     }
 }
 
@@ -122,6 +123,9 @@ fn apply_atomically(transaction: &mut Transaction<'_>, commands: &[Command]) -> 
 /// Calls the handler of the command.
 #[expect(clippy::too_many_lines, reason = "one arm for each command")]
 fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), Refusal> {
+    if legacy::ignores(transaction.state, command)? {
+        return Ok(());
+    }
     // For the reports that, unlike `ReportWithSyncing`, do not list what each task is syncing into its Docker Swarm.
     let no_syncing_lists = BTreeMap::new();
     match command {
@@ -194,7 +198,7 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::NoteScheduleFailure { secret, reason } => secret::note_schedule_failure(transaction, secret, reason)?,
         Command::SetPolicy { refuse_env } => cluster::set_refuse_env(transaction, *refuse_env),
         Command::Vacant(never) => match *never {},
-        Command::RaiseFormat { format } => cluster::raise_format(transaction, *format),
+        Command::RaiseFormat { format } => legacy::upgrade::raise_format(transaction, *format),
         Command::ReportWithReads { node, tasks, receipts, reads, inventory } => {
             report::apply(transaction, node, tasks, receipts, *inventory, &no_syncing_lists)?;
             report::apply_reads(transaction, node, reads);

@@ -25,12 +25,12 @@ use super::file_record::{add_insertion, is_needed, mark_erased, mark_undelivered
 use super::transaction::Transaction;
 use super::{suspect_machine, unconfirmed_copy, version};
 use crate::command::{ReadReceipt, Receipt, TaskReport};
+use crate::encoding::Feature;
 use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState, Reading};
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::task::{Task, TaskState, TaskStatus};
 use crate::model::unconfirmed_copy::Syncing;
 use crate::refusal::Refusal;
-use crate::store::Feature;
 
 /// The message of a file record whose receipt has the wrong digest.
 const DIGEST_MISMATCH: &str = "the bytes read back are not this version's";
@@ -136,7 +136,7 @@ fn apply_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Rec
     }
 }
 
-/// Records that a file arrived on a worker after its secret was removed. Does nothing before format 6.
+/// Records that a file arrived on a worker after its secret was removed.
 ///
 /// The file's digest can no longer be verified, but the record must still leave `Pending`. Otherwise the file would be
 /// taken as never delivered when its task finishes, and would count as erased without the worker's confirmation.
@@ -246,15 +246,12 @@ fn mark_skipped_versions_as_erased(transaction: &mut Transaction<'_>, delivered:
     let mut skipped_keys = Vec::new();
     for (key, file_record) in transaction.state.file_records_at_same_target(delivered) {
         let was_never_reported = file_record.state == FileRecordState::Pending;
-        // This receipt may have been delayed, and a newer file may be on its way to the same path by now. Since format
-        // 8, a delivery therefore only proves the absence of earlier versions of the same secret, and only while the
+        // This receipt may have been delayed, and a newer file may be on its way to the same path by now. A
+        // delivery therefore only proves the absence of earlier versions of the same secret, and only while the
         // task still needs the delivered file.
         let is_earlier_version = key.secret == delivered.secret && key.version < delivered.version;
-        let was_replaced = if transaction.state.supports(Feature::LATE_DELIVERY_RECEIPTS) {
-            is_delivered_file_needed && is_earlier_version
-        } else {
-            true
-        };
+        let was_replaced = (is_delivered_file_needed && is_earlier_version)
+            || !transaction.state.supports(Feature::LATE_DELIVERY_RECEIPTS);
         if key != delivered && was_never_reported && file_record.erasure_pending && was_replaced {
             skipped_keys.push(key.clone());
         }
@@ -299,7 +296,7 @@ fn record_missing_file(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
         return;
     }
     // The leader may have sent a pending file just after the worker listed its files, so its absence proves nothing.
-    // Since format 5, such a file is left alone even if it is no longer assigned: the worker will confirm the erasure,
+    // Such a file is left alone even if it is no longer assigned: the worker will confirm the erasure,
     // or the leader will if it never sent the file.
     let is_pending = state == Some(FileRecordState::Pending);
     if is_pending && (is_assigned || transaction.state.supports(Feature::WAITING_FOR_PENDING_FILES)) {

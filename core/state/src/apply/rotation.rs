@@ -21,12 +21,13 @@ use super::secret::{build_version, check_size};
 use super::transaction::Transaction;
 use super::version::{destroy_surplus_versions, forget_oldest_destroyed};
 use crate::command::RotateSecret;
+use crate::encoding::Feature;
 use crate::event::ObjectKey;
 use crate::model::ids::{RotationId, SecretId};
 use crate::model::rotation::{Rotation, RotationPhase, RotationProgress, RotationSteer};
 use crate::model::secret::{Secret, VersionState};
 use crate::refusal::{Noun, Refusal};
-use crate::store::{Feature, State};
+use crate::store::State;
 use crate::validate;
 
 /// The number of finished rotations to keep for each secret.
@@ -88,7 +89,7 @@ impl State {
     /// Returns the number and the name that the secret's next version gets, such as 2 and `db_v2`.
     ///
     /// Another secret may already have that name, because Docker's guides tell users to create secrets such as `db_v2`.
-    /// Since format 6, such a number is skipped. In earlier formats, this fails.
+    /// Such a number is skipped.
     pub fn next_version(&self, secret: &Secret) -> Result<(u32, String), Refusal> {
         let mut number = secret.versions.keys().next_back().copied().unwrap_or(0);
         loop {

@@ -10,7 +10,6 @@ use crate::model::ids::{NodeId, OperatorId};
 use crate::model::node::{Node, Role};
 use crate::model::runner::Runner;
 use crate::refusal::Refusal;
-use crate::store::Feature;
 use crate::store::indexes::{ISSUER_CAS, REMOVED, RUNNER_NODES, RUNNERS};
 
 /// Stores the token settings of an operator with the runner role, or deletes them if `runner` is `None`.
@@ -18,10 +17,10 @@ use crate::store::indexes::{ISSUER_CAS, REMOVED, RUNNER_NODES, RUNNERS};
 /// In both cases, it also deletes the CA certificates that `set_issuer_ca` has stored for this operator.
 pub(super) fn store(transaction: &mut Transaction<'_>, operator: &OperatorId, runner: Option<Runner>) {
     if transaction.state.runner(operator).is_some() || runner.is_some() {
-        transaction.set_map_entry(RUNNERS, |state| &mut state.format5.runners, operator, runner);
+        transaction.set_map_entry(RUNNERS, |state| &mut state.access.runners, operator, runner);
     }
     if transaction.state.issuer_ca(operator).is_some() {
-        transaction.set_map_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, None);
+        transaction.set_map_entry(ISSUER_CAS, |state| &mut state.access.issuer_cas, operator, None);
     }
 }
 
@@ -35,10 +34,8 @@ pub(super) fn set_issuer_ca(
     pem: &str,
 ) -> Result<(), Refusal> {
     transaction.state.require(operator)?;
-    if transaction.state.supports(Feature::ISSUER_CAS) {
-        transaction.set_map_entry(ISSUER_CAS, |state| &mut state.format6.issuer_cas, operator, Some(pem.to_owned()));
-        transaction.emit_change(ObjectKey::Operator(operator.clone()));
-    }
+    transaction.set_map_entry(ISSUER_CAS, |state| &mut state.access.issuer_cas, operator, Some(pem.to_owned()));
+    transaction.emit_change(ObjectKey::Operator(operator.clone()));
     Ok(())
 }
 
@@ -68,30 +65,30 @@ pub(super) fn admit(transaction: &mut Transaction<'_>, node: &Node, operator: &O
     check_new_node_ids(transaction.state, node)?;
     delete_expired_runner_records(transaction);
     insert_joined_node(transaction, node, Role::Worker);
-    transaction.set_map_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &node.id, Some(operator_id));
+    transaction.set_map_entry(RUNNER_NODES, |state| &mut state.nodes.runners, &node.id, Some(operator_id));
     transaction.audit("node.join", &node.hostname, format!("as a runner of {operator_name}"));
     Ok(())
 }
 
 /// Deletes the records and tombstones of runners that were removed long ago, so that they do not accumulate.
 fn delete_expired_runner_records(transaction: &mut Transaction<'_>) {
-    let runners = transaction.state.format5.runner_nodes.keys();
+    let runners = transaction.state.nodes.runners.keys();
     let expired_runners: Vec<NodeId> =
         runners.filter(|id| transaction.state.is_runner_record_expired(id, transaction.now_ms)).cloned().collect();
     for id in expired_runners {
-        transaction.set_map_entry(RUNNER_NODES, |state| &mut state.format5.runner_nodes, &id, None);
-        transaction.set_map_entry(REMOVED, |state| &mut state.base.removed, &id.to_string(), None);
+        transaction.set_map_entry(RUNNER_NODES, |state| &mut state.nodes.runners, &id, None);
+        transaction.set_map_entry(REMOVED, |state| &mut state.access.removed, &id.to_string(), None);
     }
 }
 
-/// Sets whether runners (short-lived workers such as CI jobs) may join the cluster. Does nothing before format 5.
+/// Sets whether runners (short-lived workers such as CI jobs) may join the cluster.
 pub(super) fn allow(transaction: &mut Transaction<'_>, allowed: bool) {
     let was_allowed = !transaction.state.refuses_runners();
-    if !transaction.state.supports(Feature::RUNNERS) || was_allowed == allowed {
+    if was_allowed == allowed {
         return;
     }
     let refused_since_ms = if allowed { None } else { Some(transaction.now_ms) };
-    transaction.set_unhashed_field(|state| &mut state.format5.runners_refused_since_ms, refused_since_ms);
+    transaction.set_unhashed_field(|state| &mut state.access.runners_refused_since_ms, refused_since_ms);
     audit_allowed_or_refused(transaction, "runners", allowed);
 }
 
@@ -206,7 +203,7 @@ mod tests {
         let refused = script.play(admit(&runner("r5"), 9));
         assert!(refused.starts_with("Precondition: runner ci has started 4 programs within an hour"), "{refused}");
         assert!(script.state.is_subject_removed("r1"));
-        script.state.base.at_ms += 3_600_000;
+        script.state.at_ms += 3_600_000;
         script.play(admit(&runner("r5"), 9));
         assert!(!script.state.is_subject_removed("r1") && !script.state.is_runner(&NodeId::new("r1")));
         assert!(script.state.is_runner(&NodeId::new("r2")), "it is still a node");

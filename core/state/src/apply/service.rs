@@ -11,12 +11,13 @@ use wardroom_records::audit::{Event, ServiceChange};
 use super::audit::{Outcome, counted, shorten};
 use super::transaction::Transaction;
 use super::{check_unchanged, file_record, run_spec_diff};
+use crate::encoding::Feature;
 use crate::model::constraint::Constraint;
 use crate::model::ids::{ServiceId, TaskId};
 use crate::model::service::{Grant, Mode, OnChange, Service, ServiceSpec, UpdateState, UpdateStatus};
 use crate::model::task::TaskState;
 use crate::refusal::{Noun, Refusal};
-use crate::store::{Feature, State};
+use crate::store::State;
 use crate::validate;
 
 pub(super) fn create(transaction: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Refusal> {
@@ -249,7 +250,7 @@ fn start_update(transaction: &mut Transaction<'_>, id: &ServiceId, spec: Service
         return;
     }
 
-    // New placement constraints may require tasks to move to other nodes. Since format 4, they are moved one after the
+    // New placement constraints may require tasks to move to other nodes. They are moved one after the
     // other in a rolling update.
     let moves_tasks = transaction.state.supports(Feature::ROLLING_CONSTRAINTS) && old.constraints != spec.constraints;
     let needs_rollout = old.run != spec.run || old.grants != spec.grants || moves_tasks || service.is_paused();

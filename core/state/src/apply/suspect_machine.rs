@@ -5,7 +5,7 @@
 //!
 //! # Guarantees
 //!
-//! - Since format 7, such a machine has a record until it has shown that it has no such value, or until an admin writes
+//! - Such a machine has a record until it has shown that it has no such value, or until an admin writes
 //!   it off. The record outlives the node, so that removing a machine does not make its values count as erased.
 //!
 //! # Assumptions
@@ -20,12 +20,11 @@ use wardroom_records::audit::{Event, Versions};
 
 use super::audit::shorten;
 use super::transaction::Transaction;
+use crate::encoding::Feature;
 use crate::event::ObjectKey;
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::NodeId;
-use crate::model::node::NO_RAFT_ID;
 use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine, Suspicion};
-use crate::store::Feature;
 use crate::store::indexes::SUSPECT_MACHINES;
 
 /// Records that a manager that is being demoted or removed may still hold secret values. It keeps its copy of the state
@@ -62,24 +61,15 @@ pub(super) fn suspect_all_workers(transaction: &mut Transaction<'_>, since_ms: i
     }
 }
 
-/// Creates the records of suspect machines that earlier formats did not keep, during the upgrade to format 7. These are
-/// the managers that were removed, and all workers if the cluster was restored from a backup.
-pub(super) fn backfill(transaction: &mut Transaction<'_>) {
-    let removed_managers: Vec<_> =
-        transaction.state.removed().values().filter(|tombstone| tombstone.raft_id != NO_RAFT_ID).cloned().collect();
-    for manager in removed_managers {
-        add(transaction, &NodeId::new(manager.id), manager.name, manager.removed_at_ms, Suspicion::FormerManager);
-    }
-    // It is safe to suspect all workers. Raising the format makes them reconnect and list their files, which clears
-    // those that have nothing unknown.
-    if let Some(restored_at_ms) = transaction.state.outside_held_since_ms() {
-        suspect_all_workers(transaction, restored_at_ms);
-    }
-}
-
 /// Records that a machine may hold secret values that no file record lists, replacing any earlier such record of the
-/// machine. Does nothing before format 7.
-fn add(transaction: &mut Transaction<'_>, id: &NodeId, hostname: String, since_ms: i64, suspicion: Suspicion) {
+/// machine.
+pub(super) fn add(
+    transaction: &mut Transaction<'_>,
+    id: &NodeId,
+    hostname: String,
+    since_ms: i64,
+    suspicion: Suspicion,
+) {
     if transaction.state.supports(Feature::SUSPECT_MACHINES) {
         store(transaction, id, Some(SuspectMachine { hostname, since_ms, suspicion, written_off: BTreeSet::new() }));
     }
@@ -174,6 +164,6 @@ fn clear_suspicion(transaction: &mut Transaction<'_>, id: &NodeId) {
 
 /// Stores the record of a suspect machine, or deletes it if `machine` is `None`.
 pub(super) fn store(transaction: &mut Transaction<'_>, id: &NodeId, machine: Option<SuspectMachine>) {
-    transaction.set_map_entry(SUSPECT_MACHINES, |state| &mut state.format7.suspect_machines, id, machine);
+    transaction.set_map_entry(SUSPECT_MACHINES, |state| &mut state.nodes.suspect_machines, id, machine);
     transaction.emit_change(ObjectKey::Cluster);
 }

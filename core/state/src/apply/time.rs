@@ -83,7 +83,7 @@ fn set_back_objects(transaction: &mut Transaction<'_>) {
 /// Moves the recorded times at which programs read their files back to the present, if they lie in the future.
 fn set_back_reads(transaction: &mut Transaction<'_>) {
     let now_ms = transaction.now_ms;
-    let reads = transaction.state.format4.reads.iter();
+    let reads = transaction.state.secrets.reads.iter();
     let future_reads = reads.filter(|(_, reading)| matches!(reading, Reading::Read(at_ms) if *at_ms > now_ms));
     let keys: Vec<FileRecordKey> = future_reads.map(|(key, _)| key.clone()).collect();
     for key in keys {
@@ -98,10 +98,10 @@ fn set_back_reads(transaction: &mut Transaction<'_>) {
 fn set_back_cluster(transaction: &mut Transaction<'_>) {
     let now_ms = transaction.now_ms;
     // `outside_held_since_ms` is the time of the restore, since which changes in other systems are suspended.
-    let restored_at_ms = transaction.state.format5.outside_held_since_ms.map(|since_ms| since_ms.min(now_ms));
-    transaction.set_unhashed_field(|state| &mut state.format5.outside_held_since_ms, restored_at_ms);
-    let refused_since_ms = transaction.state.format5.runners_refused_since_ms.map(|since_ms| since_ms.min(now_ms));
-    transaction.set_unhashed_field(|state| &mut state.format5.runners_refused_since_ms, refused_since_ms);
+    let restored_at_ms = transaction.state.outside_held_since_ms.map(|since_ms| since_ms.min(now_ms));
+    transaction.set_unhashed_field(|state| &mut state.outside_held_since_ms, restored_at_ms);
+    let refused_since_ms = transaction.state.access.runners_refused_since_ms.map(|since_ms| since_ms.min(now_ms));
+    transaction.set_unhashed_field(|state| &mut state.access.runners_refused_since_ms, refused_since_ms);
 
     let future_networks: Vec<Network> =
         transaction.state.networks().values().filter(|network| network.created_at_ms > now_ms).cloned().collect();
@@ -138,7 +138,7 @@ fn set_back_monitoring(transaction: &mut Transaction<'_>) {
 /// Applies `edit` to all objects of one kind. Objects that it would not change are not written, and get no event.
 fn edit_all<I: Id<Object: PartialEq>>(transaction: &mut Transaction<'_>, edit: impl Fn(&mut I::Object)) {
     let mut changed_ids = Vec::new();
-    for (id, object) in I::objects(&transaction.state.base) {
+    for (id, object) in I::objects(transaction.state) {
         let mut edited_copy = object.clone();
         edit(&mut edited_copy);
         if edited_copy != *object {
@@ -173,7 +173,7 @@ mod tests {
         apply_at(state, HOUR_MS, rotate("db", 2));
         apply_at(state, HOUR_MS, receipts("n1", vec![receipt("t1", "db", 1, FileRecordState::Present)]));
         let key = state.file_records().keys().next().unwrap().clone();
-        state.format4.reads.insert(key.clone(), Reading::Read(HOUR_MS));
+        state.secrets.reads.insert(key.clone(), Reading::Read(HOUR_MS));
         apply_at(state, 2_000, create("key"));
         assert_eq!(state.at_ms(), HOUR_MS, "no other command moves the time back");
 

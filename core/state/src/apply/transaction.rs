@@ -10,6 +10,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use crate::command::{Actor, Command, Proposal};
+use crate::encoding::Feature;
 use crate::event::{Event, ObjectKey};
 use crate::model::cluster::Cluster;
 use crate::model::file_record::{FileRecord, FileRecordKey, Reading};
@@ -17,8 +18,8 @@ use crate::model::ids::{NodeId, OperatorId, RotationId, ServiceId, TaskId};
 use crate::model::keys::ClusterKeys;
 use crate::model::node::{NO_RAFT_ID, Tombstone};
 use crate::model::unconfirmed_copy::Syncing;
+use crate::store::State;
 use crate::store::indexes::{ERASE_OLD, Id, IndexChange, NODE_INFO, READS, REMOVED, SYNCING, hash_field};
-use crate::store::{Feature, State};
 
 /// Reverts one write.
 type UndoAction = Box<dyn FnOnce(&mut State)>;
@@ -49,7 +50,7 @@ impl<'a> Transaction<'a> {
         // The state's time never goes back, except through the command that corrects a wrong clock.
         let now_ms = match proposal.command {
             Command::SetTimeBack => proposal.at_ms,
-            _ => proposal.at_ms.max(state.base.at_ms),
+            _ => proposal.at_ms.max(state.at_ms),
         };
         Self { state, index, now_ms, actor: &proposal.actor, undo_log: None, changed: BTreeMap::new() }
     }
@@ -67,7 +68,7 @@ impl<'a> Transaction<'a> {
     /// sets the state's time to that of the command.
     pub(super) fn finish(self) -> Vec<Event> {
         if !self.changed.is_empty() {
-            self.state.base.at_ms = self.now_ms;
+            self.state.at_ms = self.now_ms;
         }
         self.changed
             .into_iter()
@@ -107,7 +108,7 @@ impl<'a> Transaction<'a> {
     /// Saves an object in the undo log. Must be called before the object is changed.
     fn save_for_undo<I: Id>(&mut self, id: &I) {
         if self.undo_log.is_some() {
-            let old = I::objects(&self.state.base).get_arc(id).cloned();
+            let old = I::objects(self.state).get_arc(id).cloned();
             let id = id.clone();
             self.on_undo(move |state| drop(state.replace(&id, old)));
         }
@@ -159,9 +160,9 @@ impl<'a> Transaction<'a> {
 
     /// Prevents a Raft id from being used again. The caller must change or remove the node that had it.
     pub(super) fn retire_raft_id(&mut self, raft_id: u64) {
-        if raft_id != NO_RAFT_ID && self.state.base.retired_raft_ids.insert(raft_id) {
+        if raft_id != NO_RAFT_ID && self.state.nodes.retired_raft_ids.insert(raft_id) {
             self.on_undo(move |state| {
-                state.base.retired_raft_ids.remove(&raft_id);
+                state.nodes.retired_raft_ids.remove(&raft_id);
             });
         }
     }
@@ -175,7 +176,7 @@ impl<'a> Transaction<'a> {
 
     fn add_tombstone(&mut self, id: &str, name: String, raft_id: u64) {
         let tombstone = Tombstone { id: id.to_owned(), name, raft_id, removed_at_ms: self.now_ms };
-        self.set_map_entry(REMOVED, |state| &mut state.base.removed, &id.to_owned(), Some(tombstone));
+        self.set_map_entry(REMOVED, |state| &mut state.access.removed, &id.to_owned(), Some(tombstone));
     }
 
     /// Changes the cluster's settings and updates its `version_index`.
@@ -191,7 +192,7 @@ impl<'a> Transaction<'a> {
     /// number of uses of a join token.
     pub(super) fn edit_cluster_unversioned(&mut self, edit: impl FnOnce(&mut Cluster)) {
         self.edit_unhashed_field(
-            |state| &mut state.base.cluster,
+            |state| &mut state.cluster,
             |cluster| {
                 if let Some(cluster) = cluster {
                     edit(cluster);
@@ -203,7 +204,7 @@ impl<'a> Transaction<'a> {
     /// Changes what the state records about the managers' keys. The cluster's `version_index` stays the same, because
     /// this is not a change of the cluster's settings.
     pub(super) fn edit_keys(&mut self, edit: impl FnOnce(&mut ClusterKeys)) {
-        self.edit_unhashed_field(|state| &mut state.base.keys, edit);
+        self.edit_unhashed_field(|state| &mut state.keys, edit);
     }
 
     /// Replaces the field of the state that `field` selects, and emits an event for the cluster object, even if the
@@ -257,7 +258,7 @@ impl<'a> Transaction<'a> {
     /// Records which secrets a task is still syncing into its Docker Swarm. `None` deletes the record.
     pub(super) fn set_syncing(&mut self, task: &TaskId, syncing: Option<Syncing>) {
         if self.state.syncing(task) != syncing.as_ref() {
-            self.set_map_entry(SYNCING, |state| &mut state.format8.syncing, task, syncing);
+            self.set_map_entry(SYNCING, |state| &mut state.services.syncing, task, syncing);
             self.emit_change(ObjectKey::Task(task.clone()));
         }
     }
@@ -302,7 +303,7 @@ impl<'a> Transaction<'a> {
     /// Records whether a program has read a file; `None` means unknown. The file record must exist.
     pub(super) fn set_reading(&mut self, key: &FileRecordKey, reading: Option<Reading>) {
         if self.state.supports(Feature::READS) && self.state.reading(key) != reading {
-            self.set_map_entry(READS, |state| &mut state.format4.reads, key, reading);
+            self.set_map_entry(READS, |state| &mut state.secrets.reads, key, reading);
             self.emit_change(ObjectKey::FileRecord(key.clone()));
         }
     }
@@ -325,10 +326,7 @@ impl<'a> Transaction<'a> {
     /// Sets whether a rotation destroys the previous version once it is done. Does nothing if the rotation does not
     /// exist.
     pub(super) fn set_erase_old(&mut self, id: &RotationId, erase_old: bool) {
-        if !self.state.supports(Feature::ERASE_OLD) || !self.state.rotations().contains_key(id) {
-            return;
-        }
-        if self.state.erases_old(id) == erase_old {
+        if !self.state.rotations().contains_key(id) || self.state.erases_old(id) == erase_old {
             return;
         }
         store_erase_old_flag(self.state, id.clone(), erase_old);
@@ -339,10 +337,10 @@ impl<'a> Transaction<'a> {
 
     /// Replaces what a node has reported about its platform and engine.
     pub(super) fn set_node_info(&mut self, id: &NodeId, info: &BTreeMap<String, String>) {
-        if self.state.supports(Feature::NODE_INFO) && self.state.node_info(id) != info {
+        if self.state.node_info(id) != info {
             // An empty map is stored as no entry, so that equal states have equal encodings.
             let entry = if info.is_empty() { None } else { Some(info.clone()) };
-            self.set_map_entry(NODE_INFO, |state| &mut state.format4.node_info, id, entry);
+            self.set_map_entry(NODE_INFO, |state| &mut state.nodes.info, id, entry);
             self.emit_change(ObjectKey::Node(id.clone()));
         }
     }
@@ -392,9 +390,9 @@ fn replace_hashed_entry<K: Ord + Clone + Serialize, V: Serialize>(
 fn store_erase_old_flag(state: &mut State, id: RotationId, erase_old: bool) {
     if erase_old {
         state.indexes.hash_entry(ERASE_OLD, &id, &(), IndexChange::Add);
-        state.format4.erase_old.insert(id);
+        state.secrets.erase_old.insert(id);
     } else {
         state.indexes.hash_entry(ERASE_OLD, &id, &(), IndexChange::Remove);
-        state.format4.erase_old.remove(&id);
+        state.secrets.erase_old.remove(&id);
     }
 }

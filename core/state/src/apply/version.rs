@@ -25,14 +25,15 @@ use wardroom_records::audit::{Event, Versions};
 use super::audit::{counted, shorten};
 use super::secret::credential;
 use super::transaction::Transaction;
+use crate::encoding::Feature;
 use crate::model::credential::{Credential, Kind};
 use crate::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use crate::model::ids::{NodeId, SecretId, VersionId};
 use crate::model::secret::{Secret, ValueExpiry, Version, VersionState};
 use crate::model::task::Task;
 use crate::refusal::Refusal;
+use crate::store::State;
 use crate::store::indexes::{SAME_VALUES, VALUE_EXPIRIES};
-use crate::store::{Feature, State};
 
 /// How many destroyed versions a secret keeps in its list. They have no value any more, but their fingerprints let
 /// wardroom notice when somebody reuses an old value.
@@ -293,21 +294,21 @@ pub(super) fn set_expiry(
     let secret = transaction.state.require(id)?;
     let version = secret.require_version(version_id)?;
     let number = version.number;
-    if !transaction.state.supports(Feature::VALUE_EXPIRIES) || transaction.state.value_expiry(id, number) == expiry {
+    if transaction.state.value_expiry(id, number) == expiry {
         return Ok(());
     }
     let is_created_by_this_entry =
         secret.version_index == transaction.index && version.created_at_ms == transaction.now_ms;
     let name = secret.name.to_string();
 
-    let mut expiries = transaction.state.format6.value_expiries.get(id).cloned().unwrap_or_default();
+    let mut expiries = transaction.state.secrets.value_expiries.get(id).cloned().unwrap_or_default();
     expiries.remove(&number);
     expiries.retain(|other, _| transaction.state.version_with_value(id, *other).is_some());
     if let Some(expiry) = expiry {
         expiries.insert(number, expiry.clone());
     }
     let entry = if expiries.is_empty() { None } else { Some(expiries) };
-    transaction.set_map_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, entry);
+    transaction.set_map_entry(VALUE_EXPIRIES, |state| &mut state.secrets.value_expiries, id, entry);
     transaction.mark_changed(id);
 
     // If the version was created by this same log entry, its creation has already been audited, and its expiry date
@@ -332,10 +333,10 @@ pub(super) fn note_same_value(
     let secret = transaction.state.require(id)?;
     let version = secret.require_version(version_id)?;
 
-    let mut fingerprints = transaction.state.format8.same_values.get(id).cloned().unwrap_or_default();
+    let mut fingerprints = transaction.state.secrets.same_values.get(id).cloned().unwrap_or_default();
     fingerprints.retain(|number, _| secret.versions.contains_key(number));
     fingerprints.insert(version.number, fingerprint);
-    transaction.set_map_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, Some(fingerprints));
+    transaction.set_map_entry(SAME_VALUES, |state| &mut state.secrets.same_values, id, Some(fingerprints));
     transaction.mark_changed(id);
     Ok(())
 }
@@ -343,6 +344,6 @@ pub(super) fn note_same_value(
 /// Deletes the data about a secret's values that is stored outside the secret: their expiry dates, and the notes that
 /// two versions have the same value. Call it when the secret is removed.
 pub(super) fn forget_expiries_and_same_value_notes(transaction: &mut Transaction<'_>, id: &SecretId) {
-    transaction.set_map_entry(SAME_VALUES, |state| &mut state.format8.same_values, id, None);
-    transaction.set_map_entry(VALUE_EXPIRIES, |state| &mut state.format6.value_expiries, id, None);
+    transaction.set_map_entry(SAME_VALUES, |state| &mut state.secrets.same_values, id, None);
+    transaction.set_map_entry(VALUE_EXPIRIES, |state| &mut state.secrets.value_expiries, id, None);
 }

@@ -1,4 +1,4 @@
-//! Defines the changes of [`crate::model::monitoring::Monitoring`]. Since format 6.
+//! Defines the changes of [`crate::model::monitoring::Monitoring`].
 
 use serde::{Deserialize, Serialize};
 

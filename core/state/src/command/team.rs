@@ -1,4 +1,4 @@
-//! Defines the changes of [`crate::model::team::Teams`]. Since format 6.
+//! Defines the changes of [`crate::model::team::Teams`].
 
 use serde::{Deserialize, Serialize};
 

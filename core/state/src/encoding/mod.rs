@@ -3,24 +3,16 @@
 //! The encoding is compact, and equal values always give equal bytes. Data in a format that is newer than this build is
 //! refused.
 //!
-//! Format 4 added commands, `OnChange::Auto`, `Executor::ContainerWith`, configs, constraints on data that workers
-//! report, secrets that follow a source, and [`crate::store::Format4`]. Data without any of these is still written as
-//! format 3, byte for byte, so that old and new managers can share a log during an upgrade.
-//!
-//! Format 5 added `Command::SetTimeBack` and the commands after it, constraints in the notation of their user, and
-//! [`crate::store::Format5`].
-//!
-//! Format 6 added `Command::CloseCopies` and the commands after it, and [`crate::store::Format6`].
-//!
-//! Format 7 added `Command::WriteOffMachines` and the commands after it, `Delivery::Refused`, `Executor::Swarm`, the
-//! file records of values that templates insert, and [`crate::store::Format7`].
-//!
-//! Format 8 added `Command::Credential` and the commands after it, and [`crate::store::Format8`].
+//! Data that uses nothing of a newer format is still written in the older one, byte for byte, so that old and new
+//! managers can share a log during an upgrade. [`Feature`] lists what each format has added.
 
 pub(crate) mod bytes;
+mod feature;
 pub(crate) mod text;
 
 use serde::Serialize;
+
+pub use self::feature::{Feature, newest_format};
 
 /// The newest format of proposals and states that this program reads and writes.
 pub const FORMAT: u8 = 8;

@@ -51,7 +51,7 @@ impl State {
         let networks_match_keys = self.networks().iter().all(|(name, network)| *name == network.name);
         ensure!(violations, networks_match_keys, "a network is stored under another name");
         // `Indexes::build` does not compute the hash, so copy it to leave it out of the comparison.
-        let rebuilt_indexes = Indexes { hash: self.indexes.hash.clone(), ..Indexes::build(&self.base) };
+        let rebuilt_indexes = Indexes { hash: self.indexes.hash.clone(), ..Indexes::build(self) };
         ensure!(violations, self.indexes == rebuilt_indexes, "the indexes differ from the facts");
         violations
     }
@@ -207,7 +207,7 @@ fn check_file_records(state: &State, violations: &mut Vec<String>) {
             violations.push(format!("holding of {secret} v{version} at {target} on task {task}: {problem}"));
         }
     }
-    for key in state.format4.reads.keys() {
+    for key in state.secrets.reads.keys() {
         let has_record = state.file_records().contains_key(key);
         ensure!(violations, has_record, "a reading of {} v{} belongs to no holding", key.secret, key.version);
     }
@@ -326,7 +326,7 @@ fn check_nodes(state: &State, violations: &mut Vec<String>) {
             let is_worker = node.role == Role::Worker && node.desired_role == Role::Worker;
             ensure!(violations, is_worker, "node {name} should be a manager but has no Raft id");
         }
-        let is_raft_id_retired = state.base.retired_raft_ids.contains(&node.raft_id);
+        let is_raft_id_retired = state.nodes.retired_raft_ids.contains(&node.raft_id);
         ensure!(violations, !is_raft_id_retired, "node {name} has a Raft id that was used before");
 
         let key = node.certificate.key_fingerprint.as_str();
@@ -351,7 +351,7 @@ fn check_tombstones(state: &State, violations: &mut Vec<String>) {
     for (id, tombstone) in state.removed() {
         ensure!(violations, *id == tombstone.id, "the removed {id} is stored under another id");
         if tombstone.raft_id != NO_RAFT_ID {
-            let is_raft_id_retired = state.base.retired_raft_ids.contains(&tombstone.raft_id);
+            let is_raft_id_retired = state.nodes.retired_raft_ids.contains(&tombstone.raft_id);
             ensure!(violations, is_raft_id_retired, "the Raft id of the removed {id} could be reused");
         }
     }

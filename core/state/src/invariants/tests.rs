@@ -7,61 +7,67 @@ use crate::model::keys::ManagerKeys;
 use crate::model::node::{Certificate, Node, Role, Tombstone};
 use crate::model::operator::{Operator, OperatorRole};
 use crate::model::service::{RunSpec, UpdateState, UpdateStatus};
-use crate::store::BaseState;
 use crate::store::objects::Objects;
 use crate::testing::{Script, keep, lock, record, secret, service_id};
 
 /// Breaks one invariant, and expects a message about it.
-fn check(break_it: impl FnOnce(&mut BaseState), expected: &str) {
-    let mut base = Script::with_web(&["db"]).state.base;
-    break_it(&mut base);
-    let broken = State { indexes: Indexes::build(&base), base, ..State::default() }.invariant_violations();
+fn check(break_it: impl FnOnce(&mut State), expected: &str) {
+    check_broken(Script::with_web(&["db"]).state, break_it, expected);
+}
+
+fn check_broken(mut state: State, break_it: impl FnOnce(&mut State), expected: &str) {
+    break_it(&mut state);
+    state.indexes = Indexes::build(&state);
+    let broken = state.invariant_violations();
     assert!(broken.iter().any(|line| line.contains(expected)), "{expected:?} is not in {broken:?}");
 }
 
-fn db(base: &mut BaseState) -> &mut Secret {
-    base.secrets.get_mut(&secret("db")).unwrap()
+fn db(state: &mut State) -> &mut Secret {
+    state.secrets.all.get_mut(&secret("db")).unwrap()
 }
 
-fn web(base: &mut BaseState) -> &mut Service {
-    base.services.get_mut(&service_id("web")).unwrap()
+fn web(state: &mut State) -> &mut Service {
+    state.services.all.get_mut(&service_id("web")).unwrap()
 }
 
-fn task(base: &mut BaseState) -> &mut Task {
-    base.tasks.get_mut(&TaskId::new("t1")).unwrap()
+fn task(state: &mut State) -> &mut Task {
+    state.services.tasks.get_mut(&TaskId::new("t1")).unwrap()
 }
 
 #[test]
 fn every_broken_invariant_is_reported() {
-    check(|base| db(base).current = Some(2), "has no version Some(2)");
-    check(|base| db(base).current = None, "v1 is Current");
+    check(|state| db(state).current = Some(2), "has no version Some(2)");
+    check(|state| db(state).current = None, "v1 is Current");
     check(
-        |base| db(base).versions.get_mut(1).unwrap().state = VersionState::Revoked,
+        |state| db(state).versions.get_mut(1).unwrap().state = VersionState::Revoked,
         "its sealed value does not match",
     );
-    check(|base| db(base).versions.get_mut(1).unwrap().state = VersionState::Revoked, "no erasure is unconfirmed");
-    check(|base| db(base).versions.get_mut(1).unwrap().encrypted = None, "its sealed value does not match");
-    check(|base| base.secrets = Objects::default(), "a grant to a missing secret");
+    check(|state| db(state).versions.get_mut(1).unwrap().state = VersionState::Revoked, "no erasure is unconfirmed");
+    check(|state| db(state).versions.get_mut(1).unwrap().encrypted = None, "its sealed value does not match");
+    check(|state| state.secrets.all = Objects::default(), "a grant to a missing secret");
     check(
-        |base| {
-            let twin = Secret { id: SecretId::new("other"), name: "DB".into(), ..db(base).clone() };
-            base.secrets.insert(twin.id.clone(), twin);
+        |state| {
+            let twin = Secret { id: SecretId::new("other"), name: "DB".into(), ..db(state).clone() };
+            state.secrets.all.insert(twin.id.clone(), twin);
         },
         "two secrets are called db",
     );
-    check(|base| base.services = Objects::default(), "has no service");
-    check(|base| task(base).node = Some(NodeId::new("n9")), "missing node");
-    check(|base| task(base).files.clear(), "not needed by its task, but no erasure is ordered");
-    check(|base| task(base).files[0].version = 3, "missing version");
-    check(|base| base.file_records = Objects::default(), "has no holding");
-    check(|base| base.file_records.change_all(|file_record| file_record.verified = true), "proven, not there");
-    check(|base| base.tasks = Objects::default(), "the task is missing");
-    check(|base| task(base).generation = 2, "has no run spec of generation 2");
-    check(|base| drop(web(base).earlier_run_specs.insert(0, RunSpec::default())), "generations without tasks: {0}");
-    check(|base| drop(web(base).earlier_run_specs.insert(2, RunSpec::default())), "a later generation");
+    check(|state| state.services.all = Objects::default(), "has no service");
+    check(|state| task(state).node = Some(NodeId::new("n9")), "missing node");
+    check(|state| task(state).files.clear(), "not needed by its task, but no erasure is ordered");
+    check(|state| task(state).files[0].version = 3, "missing version");
+    check(|state| state.secrets.file_records = Objects::default(), "has no holding");
     check(
-        |base| {
-            web(base).update_status = Some(UpdateStatus {
+        |state| state.secrets.file_records.change_all(|file_record| file_record.verified = true),
+        "proven, not there",
+    );
+    check(|state| state.services.tasks = Objects::default(), "the task is missing");
+    check(|state| task(state).generation = 2, "has no run spec of generation 2");
+    check(|state| drop(web(state).earlier_run_specs.insert(0, RunSpec::default())), "generations without tasks: {0}");
+    check(|state| drop(web(state).earlier_run_specs.insert(2, RunSpec::default())), "a later generation");
+    check(
+        |state| {
+            web(state).update_status = Some(UpdateStatus {
                 state: UpdateState::Completed,
                 started_at_ms: 1,
                 completed_at_ms: 0,
@@ -71,15 +77,15 @@ fn every_broken_invariant_is_reported() {
         "over at the wrong time",
     );
     check(
-        |base| {
-            let mut newest = base.audit.pop_back().unwrap();
+        |state| {
+            let mut newest = state.monitoring.audit.pop_back().unwrap();
             newest.detail.push('!');
-            base.audit.push_back(&newest);
+            state.monitoring.audit.push_back(&newest);
         },
         "the audit chain is broken at record",
     );
-    check(|base| drop(base.audit.pop_back()), "the audit's length");
-    check(|base| drop(base.audit.pop_front()), "audit records are kept instead of");
+    check(|state| drop(state.monitoring.audit.pop_back()), "the audit's length");
+    check(|state| drop(state.monitoring.audit.pop_front()), "audit records are kept instead of");
 }
 
 #[test]
@@ -89,68 +95,68 @@ fn indexes_are_compared_with_the_facts() {
     assert_eq!(state.invariant_violations(), ["the indexes differ from the facts"]);
 }
 
-fn member<'a>(base: &'a mut BaseState, id: &str) -> &'a mut Node {
-    base.nodes.get_mut(&NodeId::new(id)).unwrap()
+fn member<'a>(state: &'a mut State, id: &str) -> &'a mut Node {
+    state.nodes.all.get_mut(&NodeId::new(id)).unwrap()
 }
 
-fn cluster(base: &mut BaseState) -> &mut Cluster {
-    base.cluster.as_mut().unwrap()
+fn cluster(state: &mut State) -> &mut Cluster {
+    state.cluster.as_mut().unwrap()
 }
 
 #[test]
 fn inconsistent_nodes_are_reported() {
-    check(|base| member(base, "n1").desired_role = Role::Manager, "has no Raft id");
-    check(|base| member(base, "m1").raft_id = 0, "has no Raft id");
+    check(|state| member(state, "n1").desired_role = Role::Manager, "has no Raft id");
+    check(|state| member(state, "m1").raft_id = 0, "has no Raft id");
     check(
-        |base| {
-            let twin = Node { id: NodeId::new("m2"), ..member(base, "m1").clone() };
-            base.nodes.insert(twin.id.clone(), twin);
+        |state| {
+            let twin = Node { id: NodeId::new("m2"), ..member(state, "m1").clone() };
+            state.nodes.all.insert(twin.id.clone(), twin);
         },
         "two nodes have the Raft id 1",
     );
     check(
-        |base| {
-            base.retired_raft_ids.insert(1);
+        |state| {
+            state.nodes.retired_raft_ids.insert(1);
         },
         "a Raft id that was used before",
     );
     check(
-        |base| {
+        |state| {
             for id in ["n1", "n2"] {
-                member(base, id).certificate.key_fingerprint = "key".into();
+                member(state, id).certificate.key_fingerprint = "key".into();
             }
         },
         "has another node's key",
     );
-    check(|base| member(base, "m1").desired_role = Role::Worker, "no manager is left");
-    check(|base| drop(base.nodes.remove(&NodeId::new("n1"))), "on a missing node");
-    check(|base| drop(base.nodes.remove(&NodeId::new("n1"))), "cannot answer");
+    check(|state| member(state, "m1").desired_role = Role::Worker, "no manager is left");
+    check(|state| drop(state.nodes.all.remove(&NodeId::new("n1"))), "on a missing node");
+    check(|state| drop(state.nodes.all.remove(&NodeId::new("n1"))), "cannot answer");
     check(
-        |base| base.file_records.change_all(|file_record| file_record.state = FileRecordState::Unconfirmed),
+        |state| state.secrets.file_records.change_all(|file_record| file_record.state = FileRecordState::Unconfirmed),
         "unconfirmed, but its node still exists",
     );
 }
 
 #[test]
 fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
-    let add_tombstone = |base: &mut BaseState, filed: &str, id: &str, raft_id: u64| {
+    let add_tombstone = |state: &mut State, filed: &str, id: &str, raft_id: u64| {
         let tombstone = Tombstone { id: id.into(), name: String::new(), raft_id, removed_at_ms: 0 };
-        base.removed.insert(filed.into(), tombstone);
+        state.access.removed.insert(filed.into(), tombstone);
     };
-    check(|base| add_tombstone(base, "n1", "n1", 0), "node ember was removed but still exists");
-    check(|base| add_tombstone(base, "a", "b", 0), "the removed a is stored under another id");
-    check(|base| add_tombstone(base, "a", "a", 9), "could be reused");
-    check(|base| cluster(base).manager_token.digest = [1; 32], "for managers and workers are the same");
+    check(|state| add_tombstone(state, "n1", "n1", 0), "node ember was removed but still exists");
+    check(|state| add_tombstone(state, "a", "b", 0), "the removed a is stored under another id");
+    check(|state| add_tombstone(state, "a", "a", 9), "could be reused");
+    check(|state| cluster(state).manager_token.digest = [1; 32], "for managers and workers are the same");
     check(
-        |base| {
-            let token = &mut cluster(base).worker_token;
+        |state| {
+            let token = &mut cluster(state).worker_token;
             token.uses = 3;
             token.max_uses = 2;
         },
         "more often than allowed",
     );
     check(
-        |base| {
+        |state| {
             let root = RetiringRoot {
                 certificate: String::new(),
                 fingerprint: "00".into(),
@@ -158,7 +164,7 @@ fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
                 cross_signed: String::new(),
                 since_ms: 0,
             };
-            cluster(base).retiring.push(root);
+            cluster(state).retiring.push(root);
         },
         "the root 00 is listed twice",
     );
@@ -171,21 +177,21 @@ fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
         created_by: String::new(),
         version_index: 0,
     };
-    let add = |base: &mut BaseState, operator: Operator| {
-        base.operators.insert(operator.id.clone(), operator);
+    let add = |state: &mut State, operator: Operator| {
+        state.access.operators.insert(operator.id.clone(), operator);
     };
     check(
-        |base| {
-            add(base, operator("o1", "ada"));
-            add(base, operator("o2", "ADA"));
+        |state| {
+            add(state, operator("o1", "ada"));
+            add(state, operator("o2", "ADA"));
         },
         "two operators are called ADA",
     );
-    check(|base| add(base, operator("n1", "ada")), "operator ada has a node's id");
+    check(|state| add(state, operator("n1", "ada")), "operator ada has a node's id");
     check(
-        |base| {
-            add_tombstone(base, "o1", "o1", 0);
-            add(base, operator("o1", "ada"));
+        |state| {
+            add_tombstone(state, "o1", "o1", 0);
+            add(state, operator("o1", "ada"));
         },
         "operator ada was removed but still exists",
     );
@@ -193,62 +199,62 @@ fn inconsistent_tokens_roots_and_removed_ids_are_reported() {
 
 /// Breaks an invariant of a cluster that is locked with the unlock key of epoch 3, and has finished order 1 but not
 /// order 2.
-fn check_keys(break_it: impl FnOnce(&mut BaseState), expected: &str) {
+fn check_keys(break_it: impl FnOnce(&mut State), expected: &str) {
     let mut script = Script::new();
     script.play(lock(2));
     script.play(keep(2));
     script.play(record("m1", 2, 1));
     script.play(lock(3));
     script.play(keep(3));
-    let mut base = script.state.base;
-    break_it(&mut base);
-    let broken = State { indexes: Indexes::build(&base), base, ..State::default() }.invariant_violations();
-    assert!(broken.iter().any(|line| line.contains(expected)), "{expected:?} is not in {broken:?}");
+    check_broken(script.state, break_it, expected);
 }
 
 /// The keys that harbour reported.
-fn reported_keys(base: &mut BaseState) -> &mut ManagerKeys {
-    base.keys.managers.get_mut(&NodeId::new("m1")).unwrap()
+fn reported_keys(state: &mut State) -> &mut ManagerKeys {
+    state.keys.managers.get_mut(&NodeId::new("m1")).unwrap()
 }
 
 #[test]
 fn inconsistent_keys_are_reported() {
-    check_keys(|base| base.keys.unlock_key = None, "no unlock key is known");
+    check_keys(|state| state.keys.unlock_key = None, "no unlock key is known");
     check_keys(
-        |base| base.keys.unlock_key.as_mut().unwrap().encrypted = Vec::new().into(),
+        |state| state.keys.unlock_key.as_mut().unwrap().encrypted = Vec::new().into(),
         "the unlock key of epoch 3 was never made",
     );
     for epoch in [1, 3] {
         check_keys(
-            |base| {
-                base.keys.earlier_unlock_keys.insert(epoch, vec![1].into());
+            |state| {
+                state.keys.earlier_unlock_keys.insert(epoch, vec![1].into());
             },
             &format!("the unlock key of epoch {epoch} is not an earlier one"),
         );
     }
-    check_keys(|base| reported_keys(base).kek_epoch = 3, "no manager needs the unlock key of epoch 2 any more");
-    check_keys(|base| reported_keys(base).kek_epoch = 4, "unknown orders or unlock keys");
-    check_keys(|base| reported_keys(base).dek_order = 9, "unknown orders or unlock keys");
-    check_keys(|base| reported_keys(base).dek_order = 2, "every manager has fulfilled order 2, but it is not finished");
+    check_keys(|state| reported_keys(state).kek_epoch = 3, "no manager needs the unlock key of epoch 2 any more");
+    check_keys(|state| reported_keys(state).kek_epoch = 4, "unknown orders or unlock keys");
+    check_keys(|state| reported_keys(state).dek_order = 9, "unknown orders or unlock keys");
     check_keys(
-        |base| {
-            let reported_keys = reported_keys(base).clone();
-            base.keys.managers.insert(NodeId::new("n1"), reported_keys);
+        |state| reported_keys(state).dek_order = 2,
+        "every manager has fulfilled order 2, but it is not finished",
+    );
+    check_keys(
+        |state| {
+            let reported_keys = reported_keys(state).clone();
+            state.keys.managers.insert(NodeId::new("n1"), reported_keys);
         },
         "keys of n1, which is not a manager",
     );
-    check_keys(|base| base.keys.dek_orders.swap(0, 1), "the orders are out of order");
-    check_keys(|base| base.keys.last_dek_order = 1, "can be given again");
+    check_keys(|state| state.keys.dek_orders.swap(0, 1), "the orders are out of order");
+    check_keys(|state| state.keys.last_dek_order = 1, "can be given again");
     check_keys(
-        |base| {
-            base.keys.dek_orders[1].done.insert(NodeId::new("m1"), 1);
+        |state| {
+            state.keys.dek_orders[1].done.insert(NodeId::new("m1"), 1);
         },
         "order 2 lists other managers",
     );
     check_keys(
-        |base| {
-            let finished = base.keys.dek_orders[0].clone();
-            base.keys.dek_orders.extend(vec![finished; 16]);
+        |state| {
+            let finished = state.keys.dek_orders[0].clone();
+            state.keys.dek_orders.extend(vec![finished; 16]);
         },
         "17 finished and 1 unfinished orders are too many",
     );

@@ -1,4 +1,4 @@
-//! Defines the history of who could read which secrets, and when. It exists since state format 7.
+//! Defines the history of who could read which secrets, and when.
 
 use std::collections::BTreeMap;
 

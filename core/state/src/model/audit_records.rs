@@ -238,7 +238,7 @@ mod tests {
     fn the_encoding_is_that_of_a_sequence() {
         let mut script = Script::new();
         script.play(create("db"));
-        let records = &script.state.base.audit;
+        let records = &script.state.monitoring.audit;
         let encoded = postcard::to_allocvec(&records.iter().collect::<Vec<_>>()).unwrap();
         assert_eq!(postcard::to_allocvec(records).unwrap(), encoded);
         assert_eq!(postcard::from_bytes::<AuditRecords>(&encoded).as_ref(), Ok(records));
@@ -248,7 +248,7 @@ mod tests {
     fn records_are_added_and_removed_at_both_ends() {
         let mut script = Script::new();
         script.play(create("db"));
-        let record = |sequence| AuditRecord { sequence, ..script.state.base.audit.get(0).unwrap() };
+        let record = |sequence| AuditRecord { sequence, ..script.state.monitoring.audit.get(0).unwrap() };
         let mut records = AuditRecords::default();
         let mut expected = VecDeque::new();
         let mut change = |kind: u64, sequence: u64| {

@@ -32,7 +32,7 @@ pub struct Constraint {
 
 impl Constraint {
     /// Whether the constraint tests the node's platform or a label of its Docker engine. Nodes report this data about
-    /// themselves, which is possible since state format 4.
+    /// themselves.
     pub fn tests_platform_or_engine(&self) -> bool {
         let key = self.normalized_key();
         PLATFORM_KEYS.contains(&key.as_str()) || key.starts_with(ENGINE_LABEL_PREFIX)
@@ -51,8 +51,8 @@ impl Constraint {
         key.to_lowercase()
     }
 
-    /// Returns the same constraint with a normalized key and a trimmed value. Before state format 5, constraints can be
-    /// stored only in this form.
+    /// Returns the same constraint with a normalized key and a trimmed value. Earlier formats store
+    /// constraints only in this form.
     #[must_use]
     pub fn normalized(&self) -> Self {
         Self { key: self.normalized_key(), equal: self.equal, value: self.value.trim().to_owned() }

@@ -1,5 +1,5 @@
 //! Defines credentials: secret values that give access to another system, such as a database, until wardroom withdraws
-//! (invalidates) them there. They exist since state format 8.
+//! (invalidates) them there.
 //!
 //! A database account and a key with a retire hook have the same life cycle:
 //!

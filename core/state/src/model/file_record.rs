@@ -37,8 +37,6 @@ impl FileRecordKey {
 
     /// If this key refers to a value that a template has inserted into its file, returns the targets (file names) of
     /// the template and of the value. Returns `None` for an ordinary file.
-    ///
-    /// Keys of inserted values exist since state format 7.
     pub fn insertion(&self) -> Option<Insertion<'_>> {
         // The target has the form `TEMPLATE/../INPUT`, which is unambiguous because no real target contains `..`.
         let (template, input) = self.target.split_once("/../")?;

@@ -1,4 +1,4 @@
-//! Defines networks that users create for the services of several stacks. Since format 5.
+//! Defines networks that users create for the services of several stacks.
 
 use serde::{Deserialize, Serialize};
 

@@ -6,7 +6,6 @@ use std::fmt;
 use serde::{Deserialize, Serialize};
 use wardroom_records::node::NodeMessage;
 
-use crate::encoding::FORMAT;
 use crate::model::ids::NodeId;
 
 /// The `raft_id` of a node that is not part of Raft.
@@ -50,19 +49,6 @@ pub struct Certificate {
     pub issuer: String,
     pub not_before_ms: i64,
     pub not_after_ms: i64,
-}
-
-/// Returns the newest state format that the given release of wardroom supports, for example 5 for `0.3.0`. A release
-/// that is not listed here is assumed to support the same format as this build.
-pub fn newest_format(version: &str) -> u8 {
-    match version {
-        "0.1.0" => 3,
-        "0.2.0" => 4,
-        "0.3.0" => 5,
-        "0.4.0" => 6,
-        "0.5.0" => 7,
-        _ => FORMAT,
-    }
 }
 
 impl Node {

@@ -24,7 +24,7 @@ pub enum OperatorRole {
     Operator,
     Admin,
     /// An operator without a certificate. It has a token instead, with which short-lived workers such as CI jobs join
-    /// the cluster; see [`crate::model::runner`]. Since format 5.
+    /// the cluster; see [`crate::model::runner`].
     Runner,
 }
 

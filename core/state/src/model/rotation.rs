@@ -49,7 +49,7 @@ pub enum RotationCause {
     Operator,
     /// The previous version had reached the secret's maximum age.
     Age,
-    /// The external source that the secret follows has a new value. Since format 4.
+    /// The external source that the secret follows has a new value.
     Source,
 }
 

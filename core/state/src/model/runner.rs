@@ -1,7 +1,6 @@
 //! Defines runners: short-lived workers inside `wardroom run`, each of which holds the secrets of one program.
 //!
-//! A runner joins the cluster with the token of an operator that has the runner role. Runners exist since
-//! state format 5.
+//! A runner joins the cluster with the token of an operator that has the runner role.
 
 use std::collections::BTreeMap;
 

@@ -150,10 +150,10 @@ pub enum Executor {
     Files,
     Container,
     /// A container with additional options, for which `RunSpec` has no fields. This crate only stores and compares the
-    /// encoded options; workers decode them. Since format 4.
+    /// encoded options; workers decode them.
     ContainerWith(Vec<u8>),
     /// The task runs no program, but copies its files into a Docker Swarm as Docker secrets and configs, and keeps them
-    /// up to date. Since format 7.
+    /// up to date.
     Swarm {
         /// Whether the task also manages secrets and configs that already exist in the Swarm.
         take_over: bool,
@@ -370,6 +370,6 @@ pub enum OnChange {
     /// Like `Swap`, then sends this signal to the process, e.g. `SIGHUP`.
     Signal(String),
     /// Replaces the file's content like `Swap`. If a task has read the old version and does not read the new one in
-    /// time, the task is replaced as well. Since format 4.
+    /// time, the task is replaced as well.
     Auto,
 }

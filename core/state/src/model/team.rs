@@ -1,4 +1,4 @@
-//! Defines teams, their members, and the Unix users that are operators. Since format 6.
+//! Defines teams, their members, and the Unix users that are operators.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,4 @@
-//! Defines unconfirmed copies, which are copies of values whose erasure no worker will ever confirm. Since format 6.
+//! Defines unconfirmed copies, which are copies of values whose erasure no worker will ever confirm.
 //!
 //! An example is a file on a node that was removed while it was down.
 //!
@@ -47,7 +47,7 @@ pub enum Holder {
     Others {
         count: u64,
     },
-    /// A Docker Swarm. Since format 7.
+    /// A Docker Swarm.
     Swarm(SwarmCopy),
 }
 
@@ -88,7 +88,7 @@ pub struct SwarmService {
     pub problem: String,
 }
 
-/// Why the new value of a secret has not reached all services of a Docker Swarm yet. Since format 8.
+/// Why the new value of a secret has not reached all services of a Docker Swarm yet.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SwarmProgress {
     /// What must happen before all of the Swarm's services have the new value, as text for people. May be empty.
@@ -122,7 +122,7 @@ impl SwarmCopy {
 }
 
 /// A machine that may hold secret values although the state has no record of them, such as a former manager that has
-/// not deleted its data. Since format 7.
+/// not deleted its data.
 ///
 /// It may have any value that was created up to `since_ms`. The record stays until the machine has shown that it has no
 /// such value, or until an admin writes it off (accepts the risk).

@@ -8,7 +8,7 @@ use crate::store::State;
 
 impl State {
     pub fn credential(&self, key: &CredentialKey) -> Option<&Credential> {
-        self.format8.credentials.get(key)
+        self.secrets.credentials.get(key)
     }
 
     pub fn credential_of(&self, secret: &SecretId, version: u32, kind: Kind) -> Option<&Credential> {
@@ -16,11 +16,11 @@ impl State {
     }
 
     pub fn credentials(&self) -> impl Iterator<Item = (&CredentialKey, &Credential)> {
-        self.format8.credentials.iter()
+        self.secrets.credentials.iter()
     }
 
     pub fn credentials_of_removed_secrets(&self) -> impl Iterator<Item = (&CredentialKey, &Credential)> {
-        self.format8.removed_with_credentials.keys().flat_map(|id| self.credentials_of(id))
+        self.secrets.removed_with_credentials.keys().flat_map(|id| self.credentials_of(id))
     }
 
     /// The credentials of a secret, oldest version first. This also works for a removed secret.
@@ -31,7 +31,7 @@ impl State {
         // The lowest and the highest possible key of this secret. `Account` sorts before `Key`.
         let first = CredentialKey { secret: secret.clone(), version: u32::MIN, kind: Kind::Account };
         let last = CredentialKey { secret: secret.clone(), version: u32::MAX, kind: Kind::Key };
-        self.format8.credentials.range(first..=last)
+        self.secrets.credentials.range(first..=last)
     }
 
     /// The secret's credentials that have yet to be withdrawn, except those of its current version.

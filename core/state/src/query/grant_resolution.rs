@@ -1,6 +1,7 @@
 //! Works out which exact secret versions a service's tasks get, and counts the tasks that have proved that they have a
 //! rotation's new version.
 
+use crate::encoding::Feature;
 use crate::model::file_record::FileRecordState;
 use crate::model::ids::SecretId;
 use crate::model::node::NodeState;
@@ -8,7 +9,7 @@ use crate::model::rotation::{Rotation, RotationProgress};
 use crate::model::secret::{Version, VersionState};
 use crate::model::service::{Grant, OnChange, Service};
 use crate::model::task::{SecretFile, Task};
-use crate::store::{Feature, State};
+use crate::store::State;
 
 impl State {
     /// Builds the files for a task of the service. Like its grants, they are sorted by target. `choose_version` picks
@@ -24,7 +25,7 @@ impl State {
 
     /// The version that a grant refers to, which is the pinned one or else the current one. `None` if it has no value.
     pub fn granted_version(&self, grant: &Grant) -> Option<&Version> {
-        let secret = self.base.secrets.get(&grant.secret)?;
+        let secret = self.secrets.all.get(&grant.secret)?;
         let number = grant.pinned.or(secret.current)?;
         self.version_with_value(&grant.secret, number)
     }
@@ -55,7 +56,7 @@ impl State {
 
     /// Whether tasks may stay assigned to a node that is down.
     ///
-    /// This needs format 7. Older managers would refuse to finish a rotation until those tasks had confirmed the new
+    /// Older managers would refuse to finish a rotation until those tasks had confirmed the new
     /// version, which they cannot do.
     pub fn may_keep_tasks_on_down_nodes(&self) -> bool {
         self.supports(Feature::UNREACHABLE_TASKS)
@@ -68,7 +69,7 @@ impl State {
     }
 
     /// Counts the service's live tasks that have a node, and those that have proved that they have the new version.
-    /// Since format 7, tasks on unreachable nodes are left out. The result's `settled` count is 0; the leader sets it.
+    /// Tasks on unreachable nodes are left out. The result's `settled` count is 0; the leader sets it.
     fn service_progress(&self, service: &Service, rotation: &Rotation) -> RotationProgress {
         let mut tasks = 0_u32;
         let mut verified = 0_u32;

@@ -7,7 +7,7 @@ use crate::store::State;
 impl State {
     /// The managers' unlock key, the orders to replace their data-encryption keys, and which keys each manager uses.
     pub fn keys(&self) -> &ClusterKeys {
-        &self.base.keys
+        &self.keys
     }
 
     /// The managers that have not yet replaced their data-encryption key as order `number` demands, including those

@@ -43,7 +43,7 @@ impl<'a> Lookup<'a> {
         self.find(reference, NodeId::new, |name| {
             // Skip runners. They are short-lived workers, and may run on the same machine as a regular node, with the
             // same hostname.
-            let nodes = self.state.base.nodes.values().filter(|node| !self.state.is_runner(&node.id));
+            let nodes = self.state.nodes.all.values().filter(|node| !self.state.is_runner(&node.id));
             let namesakes = nodes.filter(|node| node.hostname.to_lowercase() == name);
             let (departed_nodes, members): (Vec<&Node>, Vec<&Node>) = namesakes.partition(|node| node.has_left());
             if members.is_empty() { departed_nodes } else { members }
@@ -58,7 +58,7 @@ impl<'a> Lookup<'a> {
     /// the name.
     pub fn task(self, reference: &str) -> Result<&'a Task, Refusal> {
         self.find(reference, TaskId::new, |name| {
-            let namesakes = self.state.base.tasks.values().filter(|task| task.name.to_lowercase() == name);
+            let namesakes = self.state.services.tasks.values().filter(|task| task.name.to_lowercase() == name);
             let (live_tasks, finished_tasks): (Vec<&Task>, Vec<&Task>) = namesakes.partition(|task| task.is_live());
             if live_tasks.is_empty() { finished_tasks } else { live_tasks }
         })
@@ -76,7 +76,7 @@ impl<'a> Lookup<'a> {
         if reference.is_empty() {
             return Err(Refusal::ReferenceMissing { noun });
         }
-        let objects = I::objects(&self.state.base);
+        let objects = I::objects(self.state);
         let id = new_id(reference.to_owned());
         if let Some(object) = objects.get(&id) {
             return Ok(object);
@@ -145,7 +145,7 @@ impl State {
 
     /// The secret's name, or its id if the secret is removed.
     pub fn secret_name<'a>(&'a self, id: &'a SecretId) -> &'a str {
-        match self.base.secrets.get(id) {
+        match self.secrets.all.get(id) {
             Some(secret) => &secret.name,
             None => id.as_str(),
         }
@@ -153,12 +153,12 @@ impl State {
 
     /// This version of the secret, if both exist.
     pub fn version(&self, secret: &SecretId, number: u32) -> Option<&Version> {
-        self.base.secrets.get(secret)?.versions.get(&number)
+        self.secrets.all.get(secret)?.versions.get(&number)
     }
 
     /// The number of the secret's current version, if the secret exists and has one.
     pub(crate) fn current_version_number(&self, secret: &SecretId) -> Option<u32> {
-        self.base.secrets.get(secret)?.current
+        self.secrets.all.get(secret)?.current
     }
 
     /// The secrets whose lower-case names begin with `prefix` and come after `after`, sorted by these names.

@@ -4,11 +4,10 @@
 //! database accounts, and lock out each other's programs. The restored cluster therefore changes nothing at other
 //! systems until an admin has confirmed that the old one is gone.
 
-use wardroom_records::audit::FORCE_NEW_CLUSTER_ACTION;
-
+use crate::encoding::Feature;
 use crate::model::monitoring::Receiver;
 use crate::model::secret::Schedule;
-use crate::store::{Feature, State};
+use crate::store::State;
 use crate::validate::SOURCE_PREFIX;
 
 /// The label, on the secret that stores a source's credentials, that says what kind of source it is.
@@ -16,16 +15,13 @@ const KIND_LABEL: &str = "kind";
 /// The kind of source that issues certificates. Unlike a database, it creates a secret's values without changing
 /// anything outside the cluster.
 const CERTIFICATE_KIND: &str = "certificate";
-/// How long after a restore a state of format 3 or 4 is treated as restored. These formats do not record a restore, so
-/// it has to be inferred; see `State::inferred_restore_time_ms`.
-const RECENT_RESTORE_MS: i64 = 600_000;
 
 impl State {
     /// If the cluster has stopped making changes in other systems because it was restored from a backup, returns since
     /// when. Returns `None` if it may make such changes.
     pub fn outside_held_since_ms(&self) -> Option<i64> {
         if self.supports(Feature::RESTORE_RECORD) {
-            self.format5.outside_held_since_ms
+            self.outside_held_since_ms
         } else {
             self.inferred_restore_time_ms()
         }
@@ -61,24 +57,5 @@ impl State {
         let source_name = path.split(':').next().unwrap_or(path);
         let Ok(source) = self.find_secret(&format!("{SOURCE_PREFIX}{source_name}")) else { return false };
         source.labels.get(KIND_LABEL).is_some_and(|kind| kind == CERTIFICATE_KIND)
-    }
-
-    /// Infers when the state was restored from a backup, for formats before 5, which do not record that.
-    ///
-    /// The state counts as restored if it has a single manager, and that manager was added recently by
-    /// `Command::ForceNewCluster`.
-    pub(crate) fn inferred_restore_time_ms(&self) -> Option<i64> {
-        let mut managers = self.managers();
-        let only_manager = managers.next()?;
-        if managers.next().is_some() {
-            return None;
-        }
-        // The age is checked first, because searching the audit log decodes every record.
-        if self.at_ms().saturating_sub(only_manager.created_at_ms) >= RECENT_RESTORE_MS {
-            return None;
-        }
-        let force_record = self.audit().rev().find(|record| record.action == FORCE_NEW_CLUSTER_ACTION)?;
-        let has_added_manager = force_record.at_ms == only_manager.created_at_ms;
-        if has_added_manager { Some(force_record.at_ms) } else { None }
     }
 }

@@ -20,18 +20,18 @@ impl State {
     /// Returns the settings of the operator's runner token, such as the secrets that it can fetch. `None` if the
     /// operator does not have the runner role.
     pub fn runner(&self, operator: &OperatorId) -> Option<&Runner> {
-        self.format5.runners.get(operator)
+        self.access.runners.get(operator)
     }
 
     /// The extra CA certificates, in PEM format, for an operator whose CI jobs must prove their identity. Managers
     /// trust them when they download the signing keys of the CI system.
     pub fn issuer_ca(&self, operator: &OperatorId) -> Option<&str> {
-        self.format6.issuer_cas.get(operator).map(String::as_str)
+        self.access.issuer_cas.get(operator).map(String::as_str)
     }
 
     /// The operator whose token has this digest, even if the token has expired.
     pub fn runner_by_token(&self, digest: &[u8; 32]) -> Option<(&Operator, &Runner)> {
-        let (id, runner) = self.format5.runners.iter().find(|(_, runner)| runner.token_digest == *digest)?;
+        let (id, runner) = self.access.runners.iter().find(|(_, runner)| runner.token_digest == *digest)?;
         Some((self.operators().get(id)?, runner))
     }
 
@@ -53,8 +53,8 @@ impl State {
         let runner = self.check_runner(operator, now_ms)?;
         // `runner_nodes` maps each runner to the operator whose token it joined with.
         let admitted_count = self
-            .format5
-            .runner_nodes
+            .nodes
+            .runners
             .iter()
             .filter(|(node, admitted_by)| **admitted_by == operator.id && !self.is_runner_record_expired(node, now_ms))
             .count();
@@ -73,13 +73,13 @@ impl State {
     /// Whether the node joined with a runner's token, as a short-lived worker. This stays true after the token's
     /// operator is removed.
     pub fn is_runner(&self, node: &NodeId) -> bool {
-        self.format5.runner_nodes.contains_key(node)
+        self.nodes.runners.contains_key(node)
     }
 
     /// The operator whose token admitted the node, and what that token allows. `None` if the node is not a runner, or
     /// if its operator was removed.
     pub fn operator_of_runner(&self, node: &NodeId) -> Option<(&Operator, &Runner)> {
-        let operator = self.format5.runner_nodes.get(node)?;
+        let operator = self.nodes.runners.get(node)?;
         Some((self.operators().get(operator)?, self.runner(operator)?))
     }
 
@@ -88,13 +88,13 @@ impl State {
     pub fn runner_expires_at_ms(&self, node: &Node) -> i64 {
         // An unknown token counts as expired long ago.
         let token_expires_at_ms = self.runner_token_expires_at_ms(&node.id).unwrap_or(0);
-        let refused_since_ms = self.format5.runners_refused_since_ms.unwrap_or(i64::MAX);
+        let refused_since_ms = self.access.runners_refused_since_ms.unwrap_or(i64::MAX);
         token_expires_at_ms.min(node.certificate.not_after_ms).min(refused_since_ms)
     }
 
     /// When the token that admitted the runner expires, or when its operator was removed.
     fn runner_token_expires_at_ms(&self, node: &NodeId) -> Option<i64> {
-        let operator = self.format5.runner_nodes.get(node)?;
+        let operator = self.nodes.runners.get(node)?;
         match self.runner(operator) {
             Some(runner) => Some(runner.expires_at_ms),
             None => Some(self.removed().get(operator.as_str())?.removed_at_ms),
@@ -103,7 +103,7 @@ impl State {
 
     /// The runners that are nodes of the cluster now.
     pub fn runner_nodes(&self) -> impl Iterator<Item = &Node> {
-        self.format5.runner_nodes.keys().filter_map(|id| self.nodes().get(id))
+        self.nodes.runners.keys().filter_map(|id| self.nodes().get(id))
     }
 
     /// The operator with this name, and whether it is a runner whose token has expired. The name of such a runner can
@@ -116,7 +116,7 @@ impl State {
 
     /// Whether an admin has turned runners off, so that no runner token is accepted.
     pub fn refuses_runners(&self) -> bool {
-        self.format5.runners_refused_since_ms.is_some()
+        self.access.runners_refused_since_ms.is_some()
     }
 
     /// Whether the node may run the service. A regular node may run any service.

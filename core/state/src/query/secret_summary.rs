@@ -99,7 +99,7 @@ impl State {
     /// secrets, the one that expires first is returned as well.
     fn expiring_secrets(&self, now_ms: i64) -> Vec<&SecretId> {
         let expiries =
-            self.format6.value_expiries.keys().filter_map(|id| Some((self.reportable_expiry_ms(id, now_ms)?, id)));
+            self.secrets.value_expiries.keys().filter_map(|id| Some((self.reportable_expiry_ms(id, now_ms)?, id)));
         let (mut selection, distant_expiries): (Vec<_>, Vec<_>) =
             expiries.partition(|(expires_at_ms, _)| expires_at_ms.saturating_sub(now_ms) < EXPIRY_WARNING_MS);
         if let Some(next_expiry) = distant_expiries.into_iter().min() {

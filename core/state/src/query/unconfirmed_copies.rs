@@ -12,12 +12,12 @@ use crate::store::State;
 
 impl State {
     pub fn unconfirmed_copy(&self, key: &FileRecordKey) -> Option<&UnconfirmedCopy> {
-        self.format6.unconfirmed_copies.get(key)
+        self.secrets.unconfirmed_copies.get(key)
     }
 
     /// All unconfirmed copies, by secret and version.
     pub fn unconfirmed_copies(&self) -> impl Iterator<Item = (&FileRecordKey, &UnconfirmedCopy)> {
-        self.format6.unconfirmed_copies.iter()
+        self.secrets.unconfirmed_copies.iter()
     }
 
     /// The unconfirmed copies that are in Docker Swarms.
@@ -45,7 +45,7 @@ impl State {
     /// Returns `None` if the task's last report had no such list. In that case, only the task's status message says
     /// whether it is still syncing.
     pub fn syncing(&self, task: &TaskId) -> Option<&Syncing> {
-        self.format8.syncing.get(task)
+        self.services.syncing.get(task)
     }
 
     /// Whether the task copies its secrets into a Docker Swarm, that is, whether it has the swarm executor.
@@ -55,7 +55,7 @@ impl State {
     }
 
     pub fn suspect_machines(&self) -> &BTreeMap<NodeId, SuspectMachine> {
-        &self.format7.suspect_machines
+        &self.nodes.suspect_machines
     }
 
     /// The machines that may still hold secret values and were removed from the cluster, so that they will never

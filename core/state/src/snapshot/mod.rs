@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::encoding::{DecodeError, OLDEST_FORMAT, check_format, check_no_trailing_bytes, malformed};
 use crate::snapshot::pieces::{PIECE_SIZE, Reader, Writer};
+use crate::store::State;
 use crate::store::indexes::{Indexes, hash_all_entries};
-use crate::store::{BaseState, Format4, Format5, Format6, Format7, Format8, State};
+use crate::store::subjects::{AccessData, MonitoringData, NodeData, SecretData, ServiceData};
 
 /// The word for the decoded data in error messages, as in "the snapshot is damaged".
 const WHAT: &str = "snapshot";
@@ -21,6 +22,46 @@ const WHAT: &str = "snapshot";
 pub struct StateSnapshot(State);
 
 type Encoder<'a> = Serializer<Writer<'a>>;
+
+/// Evaluates `$action` for each `$field` that the format of `$state` stores, in the stored order. It is a macro because
+/// encoding and decoding must use the same list, but borrow the state differently.
+macro_rules! for_each_stored_field {
+    ($state:expr, |$field:ident| $action:expr) => {
+        let format = $state.format();
+        // Name every field, so that a new one is a compile error or an unused variable until it is in the list below.
+        // It must also enter the digest, through `hash_all_entries` or in `State::digest`.
+        let State {
+            at_ms, cluster, keys, outside_held_since_ms, restore_confirmed_at_ms,
+            secrets: SecretData {
+                all: secrets, value_expiries, same_values, rotations, erase_old, rotate_hours, retire_hooks,
+                credentials, removed_with_credentials, file_records, reads, unconfirmed_copies,
+            },
+            services: ServiceData { all: services, tasks, syncing, networks },
+            nodes: NodeData { all: nodes, info: node_info, runners: runner_nodes, retired_raft_ids, suspect_machines },
+            access: AccessData {
+                operators, teams, operators_on_managers, runners, issuer_cas, runners_refused_since_ms, removed, history
+            },
+            monitoring: MonitoringData { alerts, audit, audit_length, audit_head, earlier_changes, refusals },
+            index: _, format_offset: _, indexes: _,
+        } = $state;
+        // The row of a released format must never change.
+        for_each_stored_field!(@rows format, $field, $action,
+            3: at_ms cluster nodes operators removed retired_raft_ids secrets services tasks rotations file_records
+                audit audit_length audit_head keys;
+            4: reads erase_old node_info;
+            5: networks operators_on_managers outside_held_since_ms earlier_changes runners runner_nodes
+                runners_refused_since_ms;
+            6: unconfirmed_copies issuer_cas value_expiries alerts refusals teams;
+            7: suspect_machines history retire_hooks;
+            8: credentials removed_with_credentials restore_confirmed_at_ms rotate_hours same_values syncing;
+        );
+    };
+    (@rows $format:ident, $field:ident, $action:expr, $($first_format:literal: $($name:ident)+;)+) => {
+        $(if $format >= $first_format {
+            $(let $field = $name; $action;)+
+        })+
+    };
+}
 
 /// Runs `encode`, and passes the bytes that it writes to `sink` in chunks, so that they need not all be in memory at
 /// once.
@@ -56,44 +97,8 @@ impl State {
         });
     }
 
-    /// Writes the fields that every format has, followed by the fields that each later format has added, up to the
-    /// format of this state.
     fn encode_content(&self, out: &mut Encoder<'_>) -> postcard::Result<()> {
-        // Name every field, so that adding a field is a compile error here until it is encoded too.
-        let BaseState {
-            at_ms,
-            cluster,
-            nodes,
-            operators,
-            removed,
-            retired_raft_ids,
-            secrets,
-            services,
-            tasks,
-            rotations,
-            file_records,
-            audit,
-            audit_length,
-            audit_head,
-            keys,
-        } = &self.base;
-        (at_ms, cluster, nodes, operators, removed, retired_raft_ids, secrets).serialize(&mut *out)?;
-        (services, tasks, rotations, file_records, audit, audit_length, audit_head, keys).serialize(&mut *out)?;
-        if self.format() >= 4 {
-            self.format4.serialize(&mut *out)?;
-        }
-        if self.format() >= 5 {
-            self.format5.serialize(&mut *out)?;
-        }
-        if self.format() >= 6 {
-            self.format6.serialize(&mut *out)?;
-        }
-        if self.format() >= 7 {
-            self.format7.serialize(&mut *out)?;
-        }
-        if self.format() >= 8 {
-            self.format8.serialize(&mut *out)?;
-        }
+        for_each_stored_field!(self, |field| field.serialize(&mut *out)?);
         Ok(())
     }
 
@@ -117,30 +122,26 @@ impl State {
     /// Decodes everything after the format byte, and builds the lookup indexes. Fields that were added after `format`
     /// get their default values.
     fn decode_content<'de>(source: &mut Deserializer<'de, Reader<'de>>, format: u8) -> postcard::Result<Self> {
-        let (index, base) = <(u64, BaseState)>::deserialize(&mut *source)?;
-        let format4 = if format >= 4 { Format4::deserialize(&mut *source)? } else { Format4::default() };
-        let format5 = if format >= 5 { Format5::deserialize(&mut *source)? } else { Format5::default() };
-        let format6 = if format >= 6 { Format6::deserialize(&mut *source)? } else { Format6::default() };
-        let format7 = if format >= 7 { Format7::deserialize(&mut *source)? } else { Format7::default() };
-        let format8 = if format >= 8 { Format8::deserialize(&mut *source)? } else { Format8::default() };
-        let indexes = Indexes::build(&base);
-        let format_offset = format - OLDEST_FORMAT;
-        Ok(Self { index, format_offset, base, format4, format5, format6, format7, format8, indexes })
+        let index = u64::deserialize(&mut *source)?;
+        let mut state = Self { index, format_offset: format - OLDEST_FORMAT, ..Self::default() };
+        for_each_stored_field!(&mut state, |field| *field = Deserialize::deserialize(&mut *source)?);
+        state.indexes = Indexes::build(&state);
+        Ok(state)
     }
 
     /// Takes a cheap copy of the state, which can be encoded while the manager keeps applying entries.
     pub fn snapshot(&self) -> StateSnapshot {
         StateSnapshot(Self {
-            index: self.index,
-            format_offset: self.format_offset,
-            base: self.base.clone(),
-            format4: self.format4.clone(),
-            format5: self.format5.clone(),
-            format6: self.format6.clone(),
-            format7: self.format7.clone(),
-            format8: self.format8.clone(),
+            cluster: self.cluster.clone(),
+            keys: self.keys.clone(),
+            secrets: self.secrets.clone(),
+            services: self.services.clone(),
+            nodes: self.nodes.clone(),
+            access: self.access.clone(),
+            monitoring: self.monitoring.clone(),
             // Indexes are not encoded, so the copy needs none.
             indexes: Indexes::default(),
+            ..*self
         })
     }
 }

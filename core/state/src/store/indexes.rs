@@ -20,10 +20,10 @@ use crate::model::secret::{ExpiringVersion, Secret};
 use crate::model::service::Service;
 use crate::model::task::Task;
 use crate::refusal::Noun;
+use crate::store::State;
 use crate::store::names::Names;
 use crate::store::objects::Objects;
 use crate::store::set_hash::SetHash;
-use crate::store::{BaseState, State};
 
 /// A map with several values for each key. A key without values has no entry, so that equal contents compare equal.
 pub(crate) type Groups<K, V> = BTreeMap<K, BTreeSet<V>>;
@@ -113,20 +113,20 @@ impl SecretIndexes {
 
 impl Indexes {
     /// Builds all indexes from the objects. The hash is left empty; [`hash_all_entries`] computes it.
-    pub(crate) fn build(base: &BaseState) -> Self {
+    pub(crate) fn build(state: &State) -> Self {
         let mut indexes = Self::default();
-        indexes.add_all::<NodeId>(base);
-        indexes.add_all::<OperatorId>(base);
-        indexes.add_all::<SecretId>(base);
-        indexes.add_all::<ServiceId>(base);
-        indexes.add_all::<TaskId>(base);
-        indexes.add_all::<RotationId>(base);
-        indexes.add_all::<FileRecordKey>(base);
+        indexes.add_all::<NodeId>(state);
+        indexes.add_all::<OperatorId>(state);
+        indexes.add_all::<SecretId>(state);
+        indexes.add_all::<ServiceId>(state);
+        indexes.add_all::<TaskId>(state);
+        indexes.add_all::<RotationId>(state);
+        indexes.add_all::<FileRecordKey>(state);
         indexes
     }
 
-    fn add_all<I: Id>(&mut self, base: &BaseState) {
-        for (id, object) in I::objects(base).iter_arcs() {
+    fn add_all<I: Id>(&mut self, state: &State) {
+        for (id, object) in I::objects(state).iter_arcs() {
             id.update_indexes(object, self, IndexChange::Add);
         }
     }
@@ -148,38 +148,37 @@ impl Indexes {
 
 /// Computes [`Indexes::hash`] from scratch.
 pub(crate) fn hash_all_entries(state: &State) -> SetHash {
-    let State { base, format4, format5, format6, format7, format8, .. } = state;
     let mut hash = SetHash::default();
-    hash_all(&mut hash, NodeId::MAP, &base.nodes);
-    hash_all(&mut hash, OperatorId::MAP, &base.operators);
-    hash_all(&mut hash, SecretId::MAP, &base.secrets);
-    hash_all(&mut hash, ServiceId::MAP, &base.services);
-    hash_all(&mut hash, TaskId::MAP, &base.tasks);
-    hash_all(&mut hash, RotationId::MAP, &base.rotations);
-    hash_all(&mut hash, FileRecordKey::MAP, &base.file_records);
-    hash_all(&mut hash, REMOVED, &base.removed);
-    hash_all(&mut hash, READS, &format4.reads);
-    hash_all(&mut hash, NODE_INFO, &format4.node_info);
-    hash_all(&mut hash, NETWORKS, &format5.networks);
-    hash_all(&mut hash, RUNNERS, &format5.runners);
-    hash_all(&mut hash, RUNNER_NODES, &format5.runner_nodes);
-    hash_all(&mut hash, UNCONFIRMED_COPIES, &format6.unconfirmed_copies);
-    hash_all(&mut hash, ISSUER_CAS, &format6.issuer_cas);
-    hash_all(&mut hash, VALUE_EXPIRIES, &format6.value_expiries);
-    hash_field(&mut hash, MONITORING, &format6.monitoring, IndexChange::Add);
-    hash_field(&mut hash, TEAMS, &format6.teams, IndexChange::Add);
-    hash_all(&mut hash, SUSPECT_MACHINES, &format7.suspect_machines);
-    hash_all(&mut hash, RETIRE_HOOKS, &format7.retire_hooks);
-    hash_all(&mut hash, OPEN_ACCESS, &format7.access.open);
-    hash_all(&mut hash, ENDED_ACCESS, &format7.access.ended);
-    hash_field(&mut hash, ACCESS_SINCE, &format7.access.complete_since_ms, IndexChange::Add);
-    hash_all(&mut hash, CREDENTIALS, &format8.credentials);
-    hash_all(&mut hash, REMOVED_WITH_CREDENTIALS, &format8.removed_with_credentials);
-    hash_all(&mut hash, ROTATE_HOURS, &format8.rotate_hours);
-    hash_all(&mut hash, SAME_VALUES, &format8.same_values);
-    hash_all(&mut hash, SYNCING, &format8.syncing);
-    hash_field(&mut hash, RESTORE_CONFIRMED, &format8.restore_confirmed_at_ms, IndexChange::Add);
-    hash_all(&mut hash, ERASE_OLD, format4.erase_old.iter().map(|rotation| (rotation, &())));
+    hash_all(&mut hash, NodeId::MAP, &state.nodes.all);
+    hash_all(&mut hash, OperatorId::MAP, &state.access.operators);
+    hash_all(&mut hash, SecretId::MAP, &state.secrets.all);
+    hash_all(&mut hash, ServiceId::MAP, &state.services.all);
+    hash_all(&mut hash, TaskId::MAP, &state.services.tasks);
+    hash_all(&mut hash, RotationId::MAP, &state.secrets.rotations);
+    hash_all(&mut hash, FileRecordKey::MAP, &state.secrets.file_records);
+    hash_all(&mut hash, REMOVED, &state.access.removed);
+    hash_all(&mut hash, READS, &state.secrets.reads);
+    hash_all(&mut hash, NODE_INFO, &state.nodes.info);
+    hash_all(&mut hash, NETWORKS, &state.services.networks);
+    hash_all(&mut hash, RUNNERS, &state.access.runners);
+    hash_all(&mut hash, RUNNER_NODES, &state.nodes.runners);
+    hash_all(&mut hash, UNCONFIRMED_COPIES, &state.secrets.unconfirmed_copies);
+    hash_all(&mut hash, ISSUER_CAS, &state.access.issuer_cas);
+    hash_all(&mut hash, VALUE_EXPIRIES, &state.secrets.value_expiries);
+    hash_field(&mut hash, MONITORING, &state.monitoring.alerts, IndexChange::Add);
+    hash_field(&mut hash, TEAMS, &state.access.teams, IndexChange::Add);
+    hash_all(&mut hash, SUSPECT_MACHINES, &state.nodes.suspect_machines);
+    hash_all(&mut hash, RETIRE_HOOKS, &state.secrets.retire_hooks);
+    hash_all(&mut hash, OPEN_ACCESS, &state.access.history.open);
+    hash_all(&mut hash, ENDED_ACCESS, &state.access.history.ended);
+    hash_field(&mut hash, ACCESS_SINCE, &state.access.history.complete_since_ms, IndexChange::Add);
+    hash_all(&mut hash, CREDENTIALS, &state.secrets.credentials);
+    hash_all(&mut hash, REMOVED_WITH_CREDENTIALS, &state.secrets.removed_with_credentials);
+    hash_all(&mut hash, ROTATE_HOURS, &state.secrets.rotate_hours);
+    hash_all(&mut hash, SAME_VALUES, &state.secrets.same_values);
+    hash_all(&mut hash, SYNCING, &state.services.syncing);
+    hash_field(&mut hash, RESTORE_CONFIRMED, &state.restore_confirmed_at_ms, IndexChange::Add);
+    hash_all(&mut hash, ERASE_OLD, state.secrets.erase_old.iter().map(|rotation| (rotation, &())));
     hash
 }
 
@@ -264,8 +263,9 @@ pub(crate) trait Id: Ord + Clone + Serialize + 'static {
     /// The name under which these objects enter [`Indexes::hash`]. It is part of the digest, so it must never change.
     const MAP: &'static str;
 
-    fn objects(base: &BaseState) -> &Objects<Self, Self::Object>;
-    fn objects_mut(base: &mut BaseState) -> &mut Objects<Self, Self::Object>;
+    fn objects(state: &State) -> &Objects<Self, Self::Object>;
+    /// The objects together with the indexes, which every change must update too.
+    fn objects_mut(state: &mut State) -> (&mut Objects<Self, Self::Object>, &mut Indexes);
     /// The key that identifies the object in events.
     fn object_key(self) -> ObjectKey;
     /// Stores the Raft index and the time of a change in the object, if it has fields for them.
@@ -274,19 +274,19 @@ pub(crate) trait Id: Ord + Clone + Serialize + 'static {
     fn update_indexes(&self, object: &Arc<Self::Object>, indexes: &mut Indexes, change: IndexChange);
 }
 
-/// Implements the repetitive part of [`Id`], given the field of [`BaseState`] that stores the objects, their variant of
+/// Implements the repetitive part of [`Id`], given the field of [`State`] that stores the objects, their variant of
 /// [`ObjectKey`], and their name in the hash.
 macro_rules! stored_in {
-    ($map:ident, $kind:ident, $name_in_digest:literal) => {
+    ($subject:ident . $map:ident, $kind:ident, $name_in_digest:literal) => {
         const NOUN: Noun = Noun::$kind;
         const MAP: &'static str = $name_in_digest;
 
-        fn objects(base: &BaseState) -> &Objects<Self, Self::Object> {
-            &base.$map
+        fn objects(state: &State) -> &Objects<Self, Self::Object> {
+            &state.$subject.$map
         }
 
-        fn objects_mut(base: &mut BaseState) -> &mut Objects<Self, Self::Object> {
-            &mut base.$map
+        fn objects_mut(state: &mut State) -> (&mut Objects<Self, Self::Object>, &mut Indexes) {
+            (&mut state.$subject.$map, &mut state.indexes)
         }
 
         fn object_key(self) -> ObjectKey {
@@ -297,7 +297,7 @@ macro_rules! stored_in {
 
 impl Id for NodeId {
     type Object = Node;
-    stored_in!(nodes, Node, "nodes");
+    stored_in!(nodes.all, Node, "nodes");
 
     fn mark_changed(node: &mut Node, index: u64, _now_ms: i64) {
         node.version_index = index;
@@ -316,7 +316,7 @@ impl Id for NodeId {
 
 impl Id for OperatorId {
     type Object = Operator;
-    stored_in!(operators, Operator, "operators");
+    stored_in!(access.operators, Operator, "operators");
 
     fn mark_changed(operator: &mut Operator, index: u64, _now_ms: i64) {
         operator.version_index = index;
@@ -329,7 +329,7 @@ impl Id for OperatorId {
 
 impl Id for SecretId {
     type Object = Secret;
-    stored_in!(secrets, Secret, "secrets");
+    stored_in!(secrets.all, Secret, "secrets");
 
     fn mark_changed(secret: &mut Secret, index: u64, now_ms: i64) {
         secret.version_index = index;
@@ -344,7 +344,7 @@ impl Id for SecretId {
 
 impl Id for ServiceId {
     type Object = Service;
-    stored_in!(services, Service, "services");
+    stored_in!(services.all, Service, "services");
 
     fn mark_changed(service: &mut Service, index: u64, now_ms: i64) {
         service.version_index = index;
@@ -361,7 +361,7 @@ impl Id for ServiceId {
 
 impl Id for TaskId {
     type Object = Task;
-    stored_in!(tasks, Task, "tasks");
+    stored_in!(services.tasks, Task, "tasks");
 
     fn mark_changed(task: &mut Task, index: u64, _now_ms: i64) {
         task.version_index = index;
@@ -382,7 +382,7 @@ impl Id for TaskId {
 
 impl Id for RotationId {
     type Object = Rotation;
-    stored_in!(rotations, Rotation, "rotations");
+    stored_in!(secrets.rotations, Rotation, "rotations");
 
     fn mark_changed(rotation: &mut Rotation, index: u64, _now_ms: i64) {
         rotation.version_index = index;
@@ -398,7 +398,7 @@ impl Id for RotationId {
 
 impl Id for FileRecordKey {
     type Object = FileRecord;
-    stored_in!(file_records, FileRecord, "holdings");
+    stored_in!(secrets.file_records, FileRecord, "holdings");
 
     fn update_indexes(&self, _file_record: &Arc<FileRecord>, indexes: &mut Indexes, change: IndexChange) {
         update_group(&mut indexes.file_records_by_task, &self.task, self, change);
@@ -408,13 +408,13 @@ impl Id for FileRecordKey {
 impl State {
     /// Stores an object, or removes it if `new` is `None`, and updates the indexes. Returns the previous object.
     pub(crate) fn replace<I: Id>(&mut self, id: &I, new: Option<Arc<I::Object>>) -> Option<Arc<I::Object>> {
-        let objects = I::objects_mut(&mut self.base);
+        let (objects, indexes) = I::objects_mut(self);
         let old = objects.remove(id);
         if let Some(old) = &old {
-            self.indexes.update(id, old, IndexChange::Remove);
+            indexes.update(id, old, IndexChange::Remove);
         }
         if let Some(new) = new {
-            self.indexes.update(id, &new, IndexChange::Add);
+            indexes.update(id, &new, IndexChange::Add);
             objects.insert(id.clone(), new);
         }
         old
@@ -422,14 +422,15 @@ impl State {
 
     /// Changes an object and updates the indexes. Returns whether the object exists.
     pub(crate) fn edit<I: Id>(&mut self, id: &I, edit: impl FnOnce(&mut I::Object)) -> bool {
-        let Some(object) = I::objects_mut(&mut self.base).get_arc_mut(id) else {
+        let (objects, indexes) = I::objects_mut(self);
+        let Some(object) = objects.get_arc_mut(id) else {
             return false;
         };
         // The name index holds a second `Arc` to the object. Removing the object from the indexes first drops that
         // `Arc`, so `make_mut` usually need not clone the object.
-        self.indexes.update(id, object, IndexChange::Remove);
+        indexes.update(id, object, IndexChange::Remove);
         edit(Arc::make_mut(object));
-        self.indexes.update(id, object, IndexChange::Add);
+        indexes.update(id, object, IndexChange::Add);
         true
     }
 }

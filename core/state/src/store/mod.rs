@@ -2,24 +2,20 @@
 //!
 //! Methods that only return stored data belong here. Methods that derive an answer from that data belong in `query`.
 
-mod feature;
 pub(crate) mod indexes;
 pub(crate) mod names;
 pub(crate) mod objects;
 mod paged_map;
 mod set_hash;
+pub(crate) mod subjects;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Bound;
 
-use serde::{Deserialize, Serialize};
-
-pub use self::feature::Feature;
-use crate::encoding::OLDEST_FORMAT;
+use crate::encoding::{Feature, OLDEST_FORMAT};
 use crate::model::access::AccessHistory;
-use crate::model::audit::{AuditArchive, AuditRecord, AuditRecords};
+use crate::model::audit::{AuditArchive, AuditRecord};
 use crate::model::cluster::{Cluster, JoinToken};
-use crate::model::credential::{Credential, CredentialKey};
 use crate::model::file_record::{FileRecord, FileRecordKey, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
 use crate::model::keys::ClusterKeys;
@@ -28,14 +24,13 @@ use crate::model::network::Network;
 use crate::model::node::{Certificate, Node, Role, Tombstone};
 use crate::model::operator::Operator;
 use crate::model::rotation::Rotation;
-use crate::model::runner::Runner;
 use crate::model::secret::{ExpiringVersion, RetireHook, Secret, ValueExpiry, Version};
 use crate::model::service::Service;
 use crate::model::task::Task;
 use crate::model::team::{GROUP_ADMIN_PREFIX, Teams};
-use crate::model::unconfirmed_copy::{SuspectMachine, Syncing, UnconfirmedCopy};
 use crate::store::indexes::{Groups, Id, Indexes};
 use crate::store::objects::Objects;
+use crate::store::subjects::{AccessData, MonitoringData, NodeData, SecretData, ServiceData};
 
 /// The whole replicated state. `Default` is the empty state before [`crate::command::Command::Bootstrap`].
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -45,120 +40,22 @@ pub struct State {
     /// The state's format minus [`OLDEST_FORMAT`]. It is stored as an offset so that a default state has the oldest
     /// format.
     pub(crate) format_offset: u8,
-    pub(crate) base: BaseState,
-    pub(crate) format4: Format4,
-    pub(crate) format5: Format5,
-    pub(crate) format6: Format6,
-    pub(crate) format7: Format7,
-    pub(crate) format8: Format8,
-    pub(crate) indexes: Indexes,
-}
-
-/// The part of the state that every version of the storage format has. Each later format adds a struct, such as
-/// `Format4`, which is encoded after this one.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct BaseState {
     /// The time of the latest change. Only [`crate::command::Command::SetTimeBack`] decreases it.
     pub(crate) at_ms: i64,
     pub(crate) cluster: Option<Cluster>,
-    pub(crate) nodes: Objects<NodeId, Node>,
-    pub(crate) operators: Objects<OperatorId, Operator>,
-    /// Removed nodes and operators, by id.
-    pub(crate) removed: BTreeMap<String, Tombstone>,
-    /// Raft ids of former managers, which are never reused.
-    pub(crate) retired_raft_ids: BTreeSet<u64>,
-    pub(crate) secrets: Objects<SecretId, Secret>,
-    pub(crate) services: Objects<ServiceId, Service>,
-    pub(crate) tasks: Objects<TaskId, Task>,
-    pub(crate) rotations: Objects<RotationId, Rotation>,
-    pub(crate) file_records: Objects<FileRecordKey, FileRecord>,
-    /// The newest audit records, oldest first.
-    pub(crate) audit: AuditRecords,
-    /// The number of audit records ever written.
-    pub(crate) audit_length: u64,
-    /// The hash of the newest audit record, or zeros if there is none yet.
-    pub(crate) audit_head: [u8; 32],
     pub(crate) keys: ClusterKeys,
-}
-
-/// The part of the state that format 4 added. It keeps its default until every manager supports that format.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Format4 {
-    /// Whether programs have read their files. Only files that the worker can watch have an entry.
-    pub(crate) reads: BTreeMap<FileRecordKey, Reading>,
-    /// Rotations that destroy the previous version once they are done.
-    pub(crate) erase_old: BTreeSet<RotationId>,
-    /// What each node has reported about itself, for placement constraints. The keys are names such as `platform.os`
-    /// and `engine.labels.disk`.
-    pub(crate) node_info: BTreeMap<NodeId, BTreeMap<String, String>>,
-}
-
-/// The part of the state that format 5 added. It keeps its default until every manager supports that format.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Format5 {
-    /// Networks that users have created, by name.
-    pub(crate) networks: BTreeMap<String, Network>,
-    /// Whether operators who are not admins may run programs on manager nodes, if those programs would have access to
-    /// the machine itself.
-    pub(crate) operators_on_managers: bool,
     /// When the cluster was restored from a backup or from a single manager, as long as it therefore must not change
     /// other systems such as databases; see [`State::outside_held_since_ms`].
     pub(crate) outside_held_since_ms: Option<i64>,
-    pub(crate) earlier_changes: AuditArchive,
-    /// The token of each operator with the runner role, and the secrets that the token can fetch.
-    pub(crate) runners: BTreeMap<OperatorId, Runner>,
-    /// For each runner (a short-lived worker), the operator whose token it joined with. An entry stays for some time
-    /// after the runner is removed.
-    pub(crate) runner_nodes: BTreeMap<NodeId, OperatorId>,
-    /// When the cluster stopped allowing runners; `None` if it allows them.
-    pub(crate) runners_refused_since_ms: Option<i64>,
-}
-
-/// The part of the state that format 6 added. It keeps its default until every manager supports that format.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Format6 {
-    /// The copies of secret values whose erasure no worker will confirm. Each also has a file record under the same
-    /// key, which is kept as long as the copy is listed here.
-    pub(crate) unconfirmed_copies: BTreeMap<FileRecordKey, UnconfirmedCopy>,
-    /// Extra CA certificates for verifying the identity of an operator's CI jobs; see
-    /// [`crate::command::Command::SetIssuerCa`].
-    pub(crate) issuer_cas: BTreeMap<OperatorId, String>,
-    /// The expiry dates of values, by secret and version number. A secret without any has no entry.
-    pub(crate) value_expiries: BTreeMap<SecretId, BTreeMap<u32, ValueExpiry>>,
-    pub(crate) monitoring: Monitoring,
-    /// How many API requests have been denied since the cluster reached format 6.
-    pub(crate) refusals: u64,
-    pub(crate) teams: Teams,
-}
-
-/// The part of the state that format 7 added. It keeps its default until every manager supports that format.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Format7 {
-    /// The machines that may hold secret values although no file record says so, such as former managers. An entry
-    /// stays after its node is removed.
-    pub(crate) suspect_machines: BTreeMap<NodeId, SuspectMachine>,
-    pub(crate) access: AccessHistory,
-    pub(crate) retire_hooks: BTreeMap<SecretId, RetireHook>,
-}
-
-/// The part of the state that format 8 added. It keeps its default until every manager supports that format.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Format8 {
-    pub(crate) credentials: BTreeMap<CredentialKey, Credential>,
-    /// The removed secrets whose database accounts or keys have yet to be withdrawn, each with the time of its removal.
-    ///
-    /// Clients receive those credentials as part of the cluster object, since the secret no longer exists.
-    pub(crate) removed_with_credentials: BTreeMap<SecretId, i64>,
     /// When an admin last confirmed, after a restore, that the original cluster is gone; see
     /// [`State::restore_confirmed_at_ms`].
     pub(crate) restore_confirmed_at_ms: i64,
-    /// The hours to which each secret's automatic rotation is limited; see [`crate::command::Command::SetRotateHours`].
-    pub(crate) rotate_hours: BTreeMap<SecretId, String>,
-    /// Notes which versions repeat an earlier value, ignoring a byte order mark or a trailing newline (see `--trim`).
-    /// Maps a secret and a version number to the fingerprint of the earlier version.
-    pub(crate) same_values: BTreeMap<SecretId, BTreeMap<u32, [u8; 32]>>,
-    /// The secrets that each task is still copying into its Docker Swarm; see [`State::syncing`].
-    pub(crate) syncing: BTreeMap<TaskId, Syncing>,
+    pub(crate) secrets: SecretData,
+    pub(crate) services: ServiceData,
+    pub(crate) nodes: NodeData,
+    pub(crate) access: AccessData,
+    pub(crate) monitoring: MonitoringData,
+    pub(crate) indexes: Indexes,
 }
 
 impl State {
@@ -172,63 +69,63 @@ impl State {
         OLDEST_FORMAT + self.format_offset
     }
 
-    /// Whether every manager supports format 4, so that its commands may be used. Stays true with newer formats.
-    pub fn has_format_4(&self) -> bool {
-        self.format() >= 4
+    /// Whether the state's format has the feature, which means that every manager supports it.
+    pub fn supports(&self, feature: Feature) -> bool {
+        feature.is_in(self.format())
     }
 
     /// Whether the task's program has read a file; `None` if that is unknown.
     pub fn reading(&self, key: &FileRecordKey) -> Option<Reading> {
-        self.format4.reads.get(key).copied()
+        self.secrets.reads.get(key).copied()
     }
 
     /// Whether the rotation destroys the secret's previous version as soon as the rotation is done.
     pub fn erases_old(&self, rotation: &RotationId) -> bool {
-        self.format4.erase_old.contains(rotation)
+        self.secrets.erase_old.contains(rotation)
     }
 
     /// What the node has reported about itself: `platform.os`, `platform.arch`, `engine.id` and `engine.labels.NAME`.
     pub fn node_info(&self, node: &NodeId) -> &BTreeMap<String, String> {
         static NOTHING: BTreeMap<String, String> = BTreeMap::new();
-        self.format4.node_info.get(node).unwrap_or(&NOTHING)
+        self.nodes.info.get(node).unwrap_or(&NOTHING)
     }
 
     /// Networks that users have created, by name.
     pub fn networks(&self) -> &BTreeMap<String, Network> {
-        &self.format5.networks
+        &self.services.networks
     }
 
     /// Whether operators who are not admins may run programs on manager nodes, if those programs would have access to
-    /// the machine itself. Before format 5, they always may.
+    /// the machine itself. In formats without this policy, they always may.
     pub fn operators_on_managers(&self) -> bool {
-        !self.supports(Feature::OPERATORS_ON_MANAGERS_POLICY) || self.format5.operators_on_managers
+        !self.supports(Feature::OPERATORS_ON_MANAGERS_POLICY) || self.access.operators_on_managers
     }
 
     /// The expiry date of a version's value, if it is known.
     pub fn value_expiry(&self, secret: &SecretId, version: u32) -> Option<&ValueExpiry> {
-        self.format6.value_expiries.get(secret)?.get(&version)
+        self.secrets.value_expiries.get(secret)?.get(&version)
     }
 
     pub fn monitoring(&self) -> &Monitoring {
-        &self.format6.monitoring
+        &self.monitoring.alerts
     }
 
     pub fn teams(&self) -> &Teams {
-        &self.format6.teams
+        &self.access.teams
     }
 
     pub fn access_history(&self) -> &AccessHistory {
-        &self.format7.access
+        &self.access.history
     }
 
     pub fn retire_hooks(&self) -> &BTreeMap<SecretId, RetireHook> {
-        &self.format7.retire_hooks
+        &self.secrets.retire_hooks
     }
 
     /// A fingerprint that is the same for all versions of a secret whose values differ at most in what `--trim`
     /// removes.
     pub fn fingerprint_ignoring_trim(&self, secret: &SecretId, version: &Version) -> [u8; 32] {
-        if let Some(fingerprints) = self.format8.same_values.get(secret)
+        if let Some(fingerprints) = self.secrets.same_values.get(secret)
             && let Some(earlier_fingerprint) = fingerprints.get(&version.number)
         {
             return *earlier_fingerprint;
@@ -238,17 +135,17 @@ impl State {
 
     /// When an admin last confirmed, after a restore, that the original cluster no longer runs. 0 means never.
     pub fn restore_confirmed_at_ms(&self) -> i64 {
-        self.format8.restore_confirmed_at_ms
+        self.restore_confirmed_at_ms
     }
 
     /// The hours in which the secret may be rotated because of its age; `None` means at any time.
     pub fn rotate_hours(&self, secret: &SecretId) -> Option<&str> {
-        self.format8.rotate_hours.get(secret).map(String::as_str)
+        self.secrets.rotate_hours.get(secret).map(String::as_str)
     }
 
-    /// How many API requests have been denied since the cluster reached format 6.
+    /// How many API requests have been denied, since the cluster's format has had this count.
     pub fn refused_call_count(&self) -> u64 {
-        self.format6.refusals
+        self.monitoring.refusals
     }
 
     /// Advances the index without changing the state. Callers use this for entries without a command, such as a change
@@ -259,73 +156,73 @@ impl State {
 
     /// The newest time of any change, in Unix milliseconds.
     pub fn at_ms(&self) -> i64 {
-        self.base.at_ms
+        self.at_ms
     }
 
     /// The cluster; `None` before it is created.
     pub fn cluster(&self) -> Option<&Cluster> {
-        self.base.cluster.as_ref()
+        self.cluster.as_ref()
     }
 
     pub fn nodes(&self) -> &Objects<NodeId, Node> {
-        &self.base.nodes
+        &self.nodes.all
     }
 
     pub fn operators(&self) -> &Objects<OperatorId, Operator> {
-        &self.base.operators
+        &self.access.operators
     }
 
     /// The removed nodes and operators, by id. They are kept forever, except for runners (short-lived workers), whose
     /// records are deleted after a while.
     pub fn removed(&self) -> &BTreeMap<String, Tombstone> {
-        &self.base.removed
+        &self.access.removed
     }
 
     pub fn secrets(&self) -> &Objects<SecretId, Secret> {
-        &self.base.secrets
+        &self.secrets.all
     }
 
     pub fn services(&self) -> &Objects<ServiceId, Service> {
-        &self.base.services
+        &self.services.all
     }
 
     pub fn tasks(&self) -> &Objects<TaskId, Task> {
-        &self.base.tasks
+        &self.services.tasks
     }
 
     pub fn rotations(&self) -> &Objects<RotationId, Rotation> {
-        &self.base.rotations
+        &self.secrets.rotations
     }
 
     pub fn file_records(&self) -> &Objects<FileRecordKey, FileRecord> {
-        &self.base.file_records
+        &self.secrets.file_records
     }
 
     /// The newest audit records, oldest first. There are at most [`crate::model::audit::AUDIT_KEPT`].
     pub fn audit(&self) -> impl DoubleEndedIterator<Item = AuditRecord> + ExactSizeIterator {
-        self.base.audit.iter()
+        self.monitoring.audit.iter()
     }
 
     /// The archived audit records of changes by operators, which are too old to be among [`Self::audit`].
     pub fn earlier_changes(&self) -> &AuditArchive {
-        &self.format5.earlier_changes
+        &self.monitoring.earlier_changes
     }
 
     /// The audit record with this sequence number, if it is still among the newest records.
     pub fn audit_record(&self, sequence: u64) -> Option<AuditRecord> {
-        let newer_count = usize::try_from(self.base.audit_length.checked_sub(sequence)?).ok()?;
-        let newest_position = self.base.audit.len().checked_sub(1)?;
-        self.base.audit.get(newest_position.checked_sub(newer_count)?)
+        let newer_count = usize::try_from(self.monitoring.audit_length.checked_sub(sequence)?).ok()?;
+        let newest_position = self.monitoring.audit.len().checked_sub(1)?;
+        self.monitoring.audit.get(newest_position.checked_sub(newer_count)?)
     }
 
     /// The number of audit records ever written, which is also the sequence number of the newest one.
     pub fn audit_length(&self) -> u64 {
-        self.base.audit_length
+        self.monitoring.audit_length
     }
 
     /// The hash of the newest audit record, or zeros if there is none yet.
     pub fn audit_head(&self) -> [u8; 32] {
-        self.base.audit_head
+        self.monitoring.audit_head
     }
 
     pub fn tasks_of<'a>(&'a self, service: &ServiceId) -> impl Iterator<Item = &'a Task> + use<'a> {
@@ -338,7 +235,7 @@ impl State {
 
     /// The secrets that get new values automatically: from a generator, a hook program or an external source.
     pub fn scheduled_secrets(&self) -> impl Iterator<Item = &Secret> {
-        self.indexes.secrets.scheduled.iter().filter_map(|id| self.base.secrets.get(id))
+        self.indexes.secrets.scheduled.iter().filter_map(|id| self.secrets.all.get(id))
     }
 
     /// The old versions of those secrets that keep old versions for a limited time, starting with the version that is
@@ -349,7 +246,7 @@ impl State {
 
     /// The rotations that destroy the previous version once they are done.
     pub fn rotations_destroying_previous_version(&self) -> impl Iterator<Item = &Rotation> {
-        self.format4.erase_old.iter().filter_map(|id| self.base.rotations.get(id))
+        self.secrets.erase_old.iter().filter_map(|id| self.secrets.rotations.get(id))
     }
 
     /// Tasks with a file of the secret, including ended ones.
@@ -374,7 +271,7 @@ impl State {
         key: &K,
     ) -> impl Iterator<Item = &'a I::Object> + use<'a, K, I> {
         let ids = groups.get(key).into_iter().flatten();
-        ids.filter_map(|id| I::objects(&self.base).get(id))
+        ids.filter_map(|id| I::objects(self).get(id))
     }
 
     /// The file records of the secret, oldest version first.
@@ -399,7 +296,7 @@ impl State {
         task: &TaskId,
     ) -> impl Iterator<Item = (&'a FileRecordKey, &'a FileRecord)> + use<'a> {
         let keys = self.indexes.file_records_by_task.get(task).into_iter().flatten();
-        keys.filter_map(|key| self.base.file_records.get_key_value(key))
+        keys.filter_map(|key| self.secrets.file_records.get_key_value(key))
     }
 
     pub fn file_records_on<'a>(
@@ -429,16 +326,16 @@ impl State {
         let node = NodeId::new("");
         let task = TaskId::new("");
         let first = FileRecordKey { secret: secret.clone(), version, node, task, target: String::new() };
-        self.base.file_records.starting_at(Bound::Included(&first))
+        self.secrets.file_records.starting_at(Bound::Included(&first))
     }
 
     pub fn running_rotations(&self) -> impl Iterator<Item = &Rotation> {
-        self.indexes.running_rotations.iter().filter_map(|id| self.base.rotations.get(id))
+        self.indexes.running_rotations.iter().filter_map(|id| self.secrets.rotations.get(id))
     }
 
     /// Tasks that should run and have no node yet.
     pub fn tasks_without_node(&self) -> impl Iterator<Item = &Task> {
-        self.indexes.tasks_without_node.iter().filter_map(|id| self.base.tasks.get(id))
+        self.indexes.tasks_without_node.iter().filter_map(|id| self.services.tasks.get(id))
     }
 
     /// The running rotation of the secret. There is never more than one.
@@ -453,18 +350,18 @@ impl State {
     pub fn is_subject_removed(&self, id: &str) -> bool {
         match id.strip_prefix(GROUP_ADMIN_PREFIX) {
             Some(user) => !self.teams().is_group_admin(user),
-            None => self.base.removed.contains_key(id),
+            None => self.access.removed.contains_key(id),
         }
     }
 
     /// Nodes that are managers, are being promoted, or are still being demoted.
     pub fn managers(&self) -> impl Iterator<Item = &Node> {
-        self.indexes.managers.iter().filter_map(|id| self.base.nodes.get(id))
+        self.indexes.managers.iter().filter_map(|id| self.nodes.all.get(id))
     }
 
     /// Whether a node has this Raft id, or had it before.
     pub fn raft_id_used(&self, raft_id: u64) -> bool {
-        self.base.retired_raft_ids.contains(&raft_id) || self.base.nodes.values().any(|node| node.raft_id == raft_id)
+        self.nodes.retired_raft_ids.contains(&raft_id) || self.nodes.all.values().any(|node| node.raft_id == raft_id)
     }
 
     /// The join token with this digest, and the role that it gives to nodes, even if it is expired or used up.
@@ -481,8 +378,8 @@ impl State {
 
     /// The names of the nodes and operators that have a valid certificate from the root with this key id, nodes first.
     pub fn holders_of_certificates_from(&self, key_id: &str, now_ms: i64) -> Vec<String> {
-        let nodes = self.base.nodes.values().map(|node| (&node.certificate, &node.hostname));
-        let operators = self.base.operators.values().map(|operator| (&operator.certificate, &operator.name));
+        let nodes = self.nodes.all.values().map(|node| (&node.certificate, &node.hostname));
+        let operators = self.access.operators.values().map(|operator| (&operator.certificate, &operator.name));
         nodes
             .chain(operators)
             .filter(|(certificate, _)| self.is_issued_by(certificate, key_id) && certificate.not_after_ms > now_ms)

@@ -10,7 +10,7 @@ use super::{
 use crate::model::service::{Mount, MountKind, Port, RunSpec};
 use crate::refusal::Refusal;
 
-/// Marks a hostname or a mount source as a template, which the worker expands for each task. Since format 4.
+/// Marks a hostname or a mount source as a template, which the worker expands for each task.
 pub const TEMPLATE_START: &str = "{{";
 const IMAGE_MAX: usize = 512;
 const HOSTNAME_MAX: usize = 63;

@@ -10,6 +10,7 @@ mod schedule;
 mod target;
 mod update_settings;
 
+use crate::encoding::Feature;
 use crate::model::service::{Mode, SIGNALS, ServiceSpec};
 use crate::refusal::Refusal;
 pub use container::{PREDEFINED_NETWORKS, TEMPLATE_START, new_network};
@@ -25,8 +26,7 @@ pub use target::{SECRETS_DIR, grants, target};
 
 /// Values of this many bytes or more are refused (500 KiB, Docker's limit).
 pub const SECRET_SIZE_LIMIT: usize = 512_000;
-/// Configs of this many bytes or more are refused (1,000 KiB, Docker's limit). Before format 5, they had the limit of
-/// secrets.
+/// Configs of this many bytes or more are refused (1,000 KiB, Docker's limit).
 pub const CONFIG_SIZE_LIMIT: usize = 1_024_000;
 pub const SECRET_NAME_MAX: usize = 64;
 pub const SERVICE_NAME_MAX: usize = 63;
@@ -34,10 +34,10 @@ pub const SERVICE_NAME_MAX: usize = 63;
 pub const REPLICAS_MAX: u32 = 1_000;
 
 /// Prefix of a config's name. A config is stored like a secret but is not secret, and its name need only be unique
-/// among configs. Since format 4.
+/// among configs.
 pub const CONFIG_PREFIX: &str = "config/";
 /// The name prefix of the secrets that store the login credentials for sources, which are external systems such as
-/// Vault. No service can use such a secret. Since format 4.
+/// Vault. No service can use such a secret.
 pub const SOURCE_PREFIX: &str = "source/";
 
 /// The name without a leading `config/` or `source/`.
@@ -124,9 +124,9 @@ pub fn signal(name: &str) -> Result<(), Refusal> {
 pub fn service_spec(spec: &ServiceSpec, format: u8) -> Result<(), Refusal> {
     service_name(&spec.name)?;
     run_spec::check(&spec.run)?;
-    // A mount on the secrets directory would hide the service's own secret files. Since format 6, it is allowed if the
+    // A mount on the secrets directory would hide the service's own secret files. It is allowed if the
     // service has none, so that the service can read a volume that another service fills.
-    let may_hide_secrets_dir = format >= 6 && spec.grants.is_empty();
+    let may_hide_secrets_dir = Feature::MOUNTS_ON_SECRETS_DIR.is_in(format) && spec.grants.is_empty();
     if !may_hide_secrets_dir {
         container::check_secrets_are_visible(&spec.run.mounts)?;
     }

@@ -43,7 +43,7 @@ fn report_removed_machines(view: &ClusterView, findings: &mut Findings) {
 
 /// Reports revoked secrets that workers of earlier releases may still have inside expanded templates.
 fn report_old_templates(view: &ClusterView, findings: &mut Findings) {
-    if !view.nodes.values().any(copies::is_too_old_to_erase_templates) {
+    if !view.nodes.values().any(crate::legacy::is_too_old_to_erase_templates) {
         return;
     }
     let revoked_secrets = view.secrets.values().filter(|secret| secret.current == 0);

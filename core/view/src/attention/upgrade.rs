@@ -4,16 +4,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::Node;
 
 use super::{About, Check, Findings, Severity};
-use crate::{Backend, Capabilities, members};
-
-/// Pairs each format version of the replicated state with the features that it introduced.
-const FEATURES: [(u32, &str); 5] = [
-    (4, "read receipts and on-change=auto"),
-    (5, "runners and shared networks"),
-    (6, "alerts, teams and the tracking of rendered and lost copies"),
-    (7, "the swarm executor, retire hooks, on-change for templates and the tracking of lost managers"),
-    (8, "--rotate-hours, and the withdrawal of old database accounts and keys"),
-];
+use crate::{Backend, Capabilities, legacy, members};
 
 /// Adds one finding that lists the nodes which run an older release than the newest one in the cluster.
 pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
@@ -36,27 +27,13 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
 
     let verb = if outdated_nodes.len() == 1 { "runs" } else { "run" };
     let what = format!("{} {verb} a wardroom release older than {newest}", outdated_nodes.join(", "));
-    let (severity, why) = match unavailable_features(view).as_slice() {
+    let (severity, why) = match legacy::unavailable_features(view).as_slice() {
         [] => (Severity::Notice, String::new()),
         features => {
             (Severity::Warning, format!("{} are unavailable until every manager is upgraded", features.join("; ")))
         }
     };
     findings.add(severity, Check::Upgrade, what, About::ALL_NODES).why(why).command("wardroom help upgrade");
-}
-
-/// The features that the newest manager supports, but that the cluster cannot use until all managers do.
-fn unavailable_features(view: &ClusterView) -> Vec<&'static str> {
-    let cluster_format = match &view.cluster {
-        Some(cluster) => cluster.format,
-        None => 0,
-    };
-    let newest_format = view.managers.values().map(|status| status.format).max().unwrap_or(0);
-    FEATURES
-        .iter()
-        .filter(|(format, _)| cluster_format < *format && *format <= newest_format)
-        .map(|(_, feature)| *feature)
-        .collect()
 }
 
 /// The release of wardroom that a node runs. We prefer what a manager reports in its own status. Workers have no such

@@ -1,6 +1,6 @@
 //! Tests what counts as a copy that is left.
 
-use wardroom_api::v1::{Cluster, Rotation, Secret, SecretValues, Task, VersionState};
+use wardroom_api::v1::{Cluster, Node, Rotation, Secret, SecretValues, Task, VersionState};
 
 use super::tests::unconfirmed_copy;
 use super::*;

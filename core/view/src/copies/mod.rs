@@ -24,8 +24,8 @@
 //!   looks for copies of the revoked versions, but does not check again whether the managers still store them.
 //! - The secret still lists the version. Suspect machines are matched by the version's creation time, so none is found
 //!   for a version that is no longer listed. For a removed secret, pass the secret as it was before its removal.
-//! - The managers keep a record of each copy until it is erased or written off. They record unconfirmed copies since
-//!   format 6, and suspect machines since format 7, so a cluster in an older format cannot report those.
+//! - The managers keep a record of each copy until it is erased or written off. A cluster in an older format
+//!   cannot report unconfirmed copies and suspect machines.
 //! - Workers and Docker report truthfully. A client cannot inspect other machines, so it has no other evidence.
 //!
 //! # What "erased" does not cover
@@ -46,11 +46,11 @@ pub mod swarm;
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{FileRecord, FileRecordState, Kind, Node, Secret, SuspectMachine, Version};
+use wardroom_api::v1::{FileRecord, FileRecordState, Kind, Secret, SuspectMachine, Version};
 
 pub use self::erasure::ErasureStatus;
 use crate::secrets::{ALL_VERSIONS, matches_version};
-use crate::{format, members, secrets};
+use crate::{format, legacy, members};
 
 /// The kinds of objects that a view must contain for this module to find every copy of a secret's value.
 pub const KINDS: &[Kind] =
@@ -111,7 +111,7 @@ impl<'a> Copies<'a> {
         for file in files.filter(|file| matches_version(requested, file.version)) {
             let is_erasure_confirmed = file.state() == FileRecordState::Erased && !file.erasure_pending;
             if is_erasure_confirmed {
-                copies.old_templates.extend(templates_left_behind(view, file));
+                copies.old_templates.extend(legacy::templates_left_behind(view, file));
             } else {
                 copies.pending.push(file);
             }
@@ -194,31 +194,6 @@ pub(crate) fn may_have_value(machine: &SuspectMachine, secret_id: &str, version:
     !write_offs.any(|write_off| matches_version(write_off.version, version.number))
 }
 
-/// Whether the node runs release 0.4 or earlier. When such a worker erases a value, it keeps the expanded templates
-/// that contain the value.
-pub fn is_too_old_to_erase_templates(node: &Node) -> bool {
-    ["0.1.", "0.2.", "0.3.", "0.4."].iter().any(|release| node.version.starts_with(release))
-}
-
-/// The expanded templates that may still contain the value of `erased_file`. If the worker runs release 0.4 or earlier,
-/// these are all templates that the file's task still has. Otherwise there are none.
-///
-/// Such an old worker expands a template again for a new version, but keeps the replaced file while a program has it
-/// open.
-fn templates_left_behind<'a>(view: &'a ClusterView, erased_file: &FileRecord) -> Vec<&'a FileRecord> {
-    let Some(task) = view.tasks.get(&erased_file.task_id) else { return Vec::new() };
-    if !view.nodes.get(&erased_file.node_id).is_some_and(is_too_old_to_erase_templates) {
-        return Vec::new();
-    }
-    secrets::file_records_of_task(view, task)
-        .filter(|file| secrets::may_be_in_memory(file) && is_template(view, file))
-        .collect()
-}
-
-fn is_template(view: &ClusterView, file: &FileRecord) -> bool {
-    view.secrets.get(&file.secret_id).is_some_and(|secret| !secret.template_driver.is_empty())
-}
-
 /// Whether we can still expect a confirmation that `copy` was erased.
 ///
 /// For a copy in a Docker Swarm, the confirmation comes from the service that syncs that Swarm. For a file that
@@ -280,7 +255,7 @@ pub fn abbreviated_list(items: &[String]) -> String {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    use wardroom_api::v1::{NodeState, Task, TaskState, UnconfirmedCopy};
+    use wardroom_api::v1::{Node, NodeState, Task, TaskState, UnconfirmedCopy};
 
     use super::*;
 

@@ -16,6 +16,7 @@ use std::collections::BTreeSet;
 use clap::Args;
 use clap::Subcommand;
 use serde_json::Value;
+use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{ClusterObject, Labeled, SOURCE};
 use wardroom_report::{Exit, Report, sanitize};
@@ -135,7 +136,7 @@ async fn check_rotate_hours_supported(hours: Option<&str>, session: &Session) ->
     if !session.target.capabilities().has_rotation_policies {
         return Err(Session::not_on_docker_swarm("schedules"));
     }
-    if session.cluster().await?.format < wardroom_api::CREDENTIALS_FORMAT {
+    if !session.cluster().await?.supports(Feature::Credentials) {
         let text = "--rotate-hours can be set only after every manager has been upgraded to this release";
         return Err(Report::new(Exit::Conflict, text).hint("`wardroom node ls` shows the release of each node"));
     }
@@ -144,16 +145,13 @@ async fn check_rotate_hours_supported(hours: Option<&str>, session: &Session) ->
 
 /// Fails if `--retire-hook` is used with a Docker Swarm, or with older managers, which would ignore it.
 async fn check_retire_hook_supported(has_hook: bool, session: &Session) -> Result<(), Report> {
-    /// The first format of the cluster's state that has retire hooks.
-    const RETIRE_HOOK_FORMAT: u32 = 7;
-
     if !has_hook {
         return Ok(());
     }
     if !session.target.capabilities().has_rotation_policies {
         return Err(Session::not_on_docker_swarm("hooks"));
     }
-    if session.cluster().await?.format < RETIRE_HOOK_FORMAT {
+    if !session.cluster().await?.supports(Feature::RetireHooks) {
         let text = "a retire hook can be set only after every manager has been upgraded to this release";
         return Err(Report::new(Exit::Conflict, text).hint("`wardroom node ls` shows the release of each node"));
     }

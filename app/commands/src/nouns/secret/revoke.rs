@@ -3,7 +3,7 @@
 
 use clap::Args;
 use serde_json::{Value, json};
-use wardroom_api::CREDENTIALS_FORMAT;
+use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
 use wardroom_view::copies::{self, ErasureStatus};
@@ -79,7 +79,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     let answer = session.call(request).await?;
     // Older managers do not track credentials, so they don't run the retire hook for a revoked value.
     if let Some(hook) = &secret.retire_hook
-        && session.cluster().await?.format < CREDENTIALS_FORMAT
+        && !session.cluster().await?.supports(Feature::Credentials)
     {
         session
             .output

@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_api::legacy::Feature;
 use wardroom_api::v1;
 use wardroom_docker::earlier_values::DEPLOYED_LABEL;
 use wardroom_spec::compose::{BUILT_IN_NETWORKS, Located, NAMESPACE_LABEL, Origin, Problems, Stack, StackSecret};
@@ -265,14 +266,10 @@ fn granted_names(spec: &v1::ServiceSpec) -> impl Iterator<Item = &str> {
     spec.grants.iter().map(|grant| grant.secret_name.as_str())
 }
 
-/// The first version of the cluster's state format that records networks. In an older cluster, only each worker's
-/// container engine knows which networks exist.
-const FIRST_FORMAT_WITH_NETWORKS: u32 = 5;
-
 /// Returns the external networks that the cluster has no record of, and that none of its existing `services` uses. The
 /// engines of the workers may still have them.
 pub fn unknown_networks<'a>(stack: &'a Stack, services: &[v1::Service], cluster: &v1::Cluster) -> BTreeSet<&'a str> {
-    let cluster_records_networks = cluster.format >= FIRST_FORMAT_WITH_NETWORKS;
+    let cluster_records_networks = cluster.supports(Feature::Networks);
     if !cluster_records_networks {
         return BTreeSet::new();
     }

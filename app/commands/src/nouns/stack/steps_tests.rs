@@ -137,7 +137,7 @@ fn external_networks_that_the_cluster_lacks_are_listed() {
     let unknown = |existing: &[v1::Service], cluster: &v1::Cluster| {
         unknown_networks(&own, existing, cluster).into_iter().collect::<Vec<_>>()
     };
-    let empty = v1::Cluster { format: FIRST_FORMAT_WITH_NETWORKS, ..v1::Cluster::default() };
+    let empty = v1::Cluster { format: Feature::Networks as u32, ..v1::Cluster::default() };
     assert_eq!(unknown(&[], &empty), ["edge"]);
 
     let created = v1::ClusterNetwork { name: "edge".into(), ..v1::ClusterNetwork::default() };

@@ -20,6 +20,7 @@ use crate::control::call::{Call, CallResult};
 use crate::control::issuer::{Issuer, read_cluster};
 use crate::control::nodes::join_tokens;
 use crate::control::{plan, teams};
+use crate::legacy::NeedsUpgrade;
 use crate::sources::{self, accounts, scheduled_rotations};
 use crate::wire;
 use crate::wire::error::Failure;
@@ -44,7 +45,7 @@ fn check_may_update(call: &Call, request: &v1::UpdateClusterRequest) -> Result<(
 pub(super) async fn update(call: Call, request: v1::UpdateClusterRequest) -> CallResult<v1::UpdateClusterResponse> {
     check_may_update(&call, &request)?;
     if request.group_admins.is_some() {
-        teams::check_teams_supported(&call)?;
+        call.require(NeedsUpgrade::Teams)?;
     }
     validate_update(&call, &request)?;
     let autolock_settings = key_rotation::AutolockSettings::read(&call)?;

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
-use wardroom_api::{MONITORING_FORMAT, v1};
+use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::command::{Command, MonitoringChange};
 use wardroom_state::model::monitoring::MonitoringSettings;
@@ -17,6 +17,7 @@ use wardroom_view::attention::Check;
 
 use crate::auth::authorize;
 use crate::control::call::{Call, CallResult};
+use crate::legacy::NeedsUpgrade;
 use crate::wire::error::Failure;
 use crate::wire::hours::Hours;
 
@@ -30,18 +31,9 @@ const FORWARDERS_MAX: usize = 24;
 /// Maximum length of a name or a setting, in bytes.
 const TEXT_MAX: usize = 300;
 
-fn check_monitoring_supported(call: &Call) -> Result<(), Failure> {
-    if u32::from(call.replica.read(State::format)) < MONITORING_FORMAT {
-        return Err(Failure::precondition(
-            "not all managers support alerts and scheduled backups yet; upgrade the older ones first",
-        ));
-    }
-    Ok(())
-}
-
 /// Proposes a change of the monitoring state if all managers support it. Returns the index of the change.
 async fn propose_change(call: &Call, change: MonitoringChange) -> Result<u64, Failure> {
-    check_monitoring_supported(call)?;
+    call.require(NeedsUpgrade::Monitoring)?;
     Ok(call.propose(Command::Monitoring(change)).await?.index)
 }
 
@@ -81,7 +73,7 @@ pub(super) async fn update(
     call: Call,
     request: v1::UpdateMonitoringRequest,
 ) -> CallResult<v1::UpdateMonitoringResponse> {
-    check_monitoring_supported(&call)?;
+    call.require(NeedsUpgrade::Monitoring)?;
     if request.delay_ms.is_some_and(|delay_ms| !DELAYS_MS.contains(&delay_ms)) {
         return Err(Failure::invalid("the delay must be between a second and an hour"));
     }

@@ -11,8 +11,9 @@ use wardroom_state::model::monitoring::{Delivery, Destination, ReceiverKind};
 use wardroom_state::refusal::{Noun, Refusal};
 use wardroom_state::validate;
 
-use super::{check_monitoring_supported, check_text, propose_change};
+use super::{check_text, propose_change};
 use crate::control::call::{Call, CallResult};
+use crate::legacy::NeedsUpgrade;
 use crate::monitoring::delivery;
 use crate::wire::SameNames;
 use crate::wire::error::Failure;
@@ -30,7 +31,7 @@ const ALERTS_PATH: &str = "/api/v2/alerts";
 /// Adds or replaces a receiver, but only if a test message reaches it. If the request gives an existing receiver a new
 /// address, the old address is told so.
 pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> CallResult<v1::AddReceiverResponse> {
-    check_monitoring_supported(&call)?;
+    call.require(NeedsUpgrade::Monitoring)?;
     validate::secret_name(&request.name)?;
     let existing =
         call.replica.read(|state| Some(state.monitoring().receivers.get(&request.name)?.destination.clone()));

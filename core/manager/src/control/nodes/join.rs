@@ -11,9 +11,10 @@ use wardroom_ca::{JoinToken, request_key_fingerprint};
 use wardroom_keys::SecretBytes;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::NodeId;
-use wardroom_state::model::node::{Availability, Node, NodeState, Role, newest_format};
+use wardroom_state::model::node::{Availability, Node, NodeState, Role};
 use wardroom_state::model::operator::Operator;
 use wardroom_state::model::runner::Runner;
+use wardroom_state::newest_format;
 use wardroom_state::refusal::Refusal;
 use wardroom_state::{State, validate};
 

@@ -25,6 +25,7 @@ use crate::auth::member::Member;
 use crate::control::call::{Call, CallResult};
 use crate::control::issuer::{Issuer, manager_addresses};
 use crate::control::teams;
+use crate::legacy::NeedsUpgrade;
 use crate::wire;
 use crate::wire::error::Failure;
 
@@ -104,11 +105,11 @@ fn new_operator(id: &str, request: &v1::AddOperatorRequest, role: OperatorRole) 
 
 fn check_team_and_unix_user(call: &Call, request: &v1::AddOperatorRequest, role: OperatorRole) -> Result<(), Failure> {
     if !request.team.is_empty() {
-        teams::check_teams_supported(call)?;
+        call.require(NeedsUpgrade::Teams)?;
         teams::check_name(&request.team)?;
     }
     if !request.unix_user.is_empty() {
-        teams::check_teams_supported(call)?;
+        call.require(NeedsUpgrade::Teams)?;
         validate::unix_user(&request.unix_user)?;
         if role == OperatorRole::Runner {
             return Err(Failure::invalid("a runner has a token, and cannot be a Unix user"));
@@ -137,7 +138,7 @@ fn add_operator_commands(add: Command, id: &str, request: &v1::AddOperatorReques
 /// Changes an operator's role or team. An empty team in the request removes the operator from its team. If the operator
 /// loses access to secrets, this also records which ones the operator could read until now.
 pub(super) async fn update(call: Call, request: v1::UpdateOperatorRequest) -> CallResult<v1::UpdateOperatorResponse> {
-    teams::check_teams_supported(&call)?;
+    call.require(NeedsUpgrade::Teams)?;
     let (id, former_access) = call.replica.read(|state| {
         let operator = state.find_operator(&request.reference)?;
         let current_team = state.teams().members.get(&operator.id);

@@ -6,6 +6,7 @@ use wardroom_state::command::Command;
 use wardroom_state::model::operator::OperatorRole;
 
 use super::record_former_access_command;
+use crate::legacy::NeedsUpgrade;
 use crate::wire;
 use crate::wire::error::Failure;
 
@@ -21,11 +22,7 @@ pub(super) fn prepare(
     request: &mut v1::AddOperatorRequest,
     role: OperatorRole,
 ) -> Result<Vec<Command>, Failure> {
-    if !state.has_format_4() {
-        return Err(Failure::precondition(
-            "not all managers support renewing an operator; upgrade the older ones first",
-        ));
-    }
+    NeedsUpgrade::Renewal.check(state)?;
     let operator = state.find_operator(&request.name)?;
     let name = &operator.name;
     let runner = state.runner(&operator.id);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use wardroom_api::{RESTARTS_LABEL, v1};
 use wardroom_ca::JoinToken;
 use wardroom_keys::SecretBytes;
+use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::{NodeId, ServiceId};
 use wardroom_state::model::operator::{Operator, OperatorRole};
@@ -16,7 +17,6 @@ use wardroom_state::model::service::ServiceSpec;
 use wardroom_state::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 use wardroom_state::refusal::Refusal;
 use wardroom_state::validate::{self, RUNNER_LIFETIME_MAX_MS};
-use wardroom_state::{Feature, State};
 
 use super::{add_operator_commands, new_operator};
 use crate::auth::caller::Identity;
@@ -26,6 +26,7 @@ use crate::control::issuer::{manager_addresses, read_cluster};
 use crate::control::nodes::join_tokens;
 use crate::control::services;
 use crate::hooks::JobIssuer;
+use crate::legacy::NeedsUpgrade;
 use crate::raft::ProposeError;
 use crate::runner::service_name;
 use crate::wire;
@@ -46,9 +47,7 @@ pub(super) async fn add(
     mut commands: Vec<Command>,
 ) -> CallResult<v1::AddOperatorResponse> {
     validate::secret_patterns(&request.secrets)?;
-    if !call.replica.read(|state| state.supports(Feature::RUNNERS)) {
-        return Err(Failure::precondition("not all managers support runners yet; upgrade the older ones first"));
-    }
+    call.require(NeedsUpgrade::Runners)?;
     let has_public_issuer = request.identity.as_ref().is_some_and(v1::JobIdentity::has_public_issuer);
     let identity = request.identity.clone().map(requested_identity).transpose()?;
     let ca_pem = request.issuer_ca_pem.clone();
@@ -99,9 +98,7 @@ fn check_issuer_ca(call: &Call, pem: &str) -> Result<(), Failure> {
             "the CA file must contain PEM certificates, and must not contain a private key or exceed 64 KiB",
         ));
     }
-    if !call.replica.read(|state| state.supports(Feature::ISSUER_CAS)) {
-        return Err(Failure::precondition("not all managers support a CA for an issuer; upgrade the older ones first"));
-    }
+    call.require(NeedsUpgrade::IssuerCa)?;
     Ok(())
 }
 

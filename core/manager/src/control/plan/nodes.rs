@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
-use wardroom_state::model::node::{Availability, Node, NodeState, Role, newest_format};
+use wardroom_state::model::node::{Availability, Node, NodeState, Role};
 use wardroom_state::model::service::{Mode, Service};
 use wardroom_state::model::task::Task;
+use wardroom_state::newest_format;
 use wardroom_state::refusal::Refusal;
 use wardroom_view::order::natural_order;
 

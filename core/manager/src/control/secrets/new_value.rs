@@ -2,17 +2,17 @@
 //! key which was already revoked.
 
 use wardroom_api::ValueCheck;
-use wardroom_api::audit::Event;
 use wardroom_api::v1::{CheckLevel, PlanCheck};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::credential::{Kind, Stage};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::{Secret, Version};
+use wardroom_state::model::secret::Secret;
 use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
 use crate::control::plan::new_check;
+use crate::legacy;
 use crate::secret_values;
 use crate::sources;
 use crate::sources::identities::{fingerprint_variants, key_fingerprint};
@@ -83,23 +83,13 @@ fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> 
             Some(key) => may_be_revoked |= key.failure.is_some() || key.stage == Stage::WrittenOff,
             // Retiring a version destroys its value. So without a record, only a version without a value is in doubt.
             None if version.encrypted.is_some() => {}
-            None if audit_log_shows_retirement(state, secret, version) => {
+            None if legacy::audit_log_shows_retirement(state, secret, version) => {
                 return Err(Refusal::Retired { secret: secret.name.to_string(), version: version.number });
             }
             None => may_be_revoked = true,
         }
     }
     Ok(may_be_revoked)
-}
-
-/// Whether the audit log says that the secret's retire hook has revoked this version's key at its provider. Before
-/// state format 8, that was the only record of it.
-fn audit_log_shows_retirement(state: &State, secret: &Secret, version: &Version) -> bool {
-    let mut records = state.audit().rev().take_while(|record| record.at_ms >= version.created_at_ms);
-    records.any(|record| match Event::parse(&record.action, &record.object, "ok", &record.detail) {
-        Some(Event::Retired { secret: name, version: number, .. }) => name == secret.name && number == version.number,
-        _ => false,
-    })
 }
 
 fn has_private_key(value: &SecretBytes) -> bool {

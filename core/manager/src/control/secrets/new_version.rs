@@ -15,6 +15,7 @@ use crate::control::plan::{self, Plan};
 use crate::control::secrets::{
     check_may_change, earlier_value, find_whole_secret, new_value, obtain_value, requested_expiry, source_checks,
 };
+use crate::legacy::NeedsUpgrade;
 use crate::secret_values::{check_expiry_date, check_template, encrypt, new_value_warnings, set_expiry_command};
 use crate::sources::accounts;
 use crate::sources::identities::{self, NewValue};
@@ -210,10 +211,7 @@ fn prepare_rotation(
         commands.push(command);
     }
     if request.erase_old {
-        if !call.replica.read(State::has_format_4) {
-            let text = "old values can be erased automatically only once every manager runs this release";
-            return Err(Failure::precondition(text));
-        }
+        call.require(NeedsUpgrade::EraseOld)?;
         commands.push(Command::EraseOld { rotation: id.clone() });
     }
     Ok(NewRotation { id, version_id, commands })

@@ -2,12 +2,12 @@
 //! secret's retire hook and the hours during which it may be rotated.
 
 use wardroom_api::v1;
+use wardroom_state::State;
 use wardroom_state::command::{Command, RetireChange};
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationSteer};
 use wardroom_state::model::secret::Schedule;
 use wardroom_state::validate::{self, SOURCE_PREFIX};
-use wardroom_state::{Feature, State};
 
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
@@ -16,6 +16,7 @@ use crate::control::call::{Call, CallResult};
 use crate::control::monitoring::check_text;
 use crate::control::plan::{self, RetentionRule};
 use crate::control::secrets::{check_may_change, find_whole_secret};
+use crate::legacy::NeedsUpgrade;
 use crate::raft::ProposeError;
 use crate::sources::identities;
 use crate::wire::error::Failure;
@@ -95,9 +96,7 @@ pub(super) fn check_retire_hook(call: &Call, name: &str) -> Result<(), Failure> 
         return Ok(());
     }
     call.check_admin("set a hook")?;
-    if !call.replica.read(|state| state.supports(Feature::RETIRE_HOOKS)) {
-        return Err(Failure::precondition("a retire hook can be set only once every manager runs this release"));
-    }
+    call.require(NeedsUpgrade::RetireHook)?;
     Ok(validate::hook(name)?)
 }
 
@@ -113,9 +112,7 @@ pub(super) fn check_hours(call: &Call, hours: &str, schedule: Option<&Schedule>)
     if hours.is_empty() {
         return Ok(());
     }
-    if !call.replica.read(identities::supports_credential_records) {
-        return Err(Failure::precondition("hours for rotations can be set only once every manager runs this release"));
-    }
+    call.require(NeedsUpgrade::RotateHours)?;
     check_text("the hours", hours)?;
     Hours::parse(hours).map_err(|error| Failure::invalid(error.to_string()))?;
     if !schedule.is_some_and(Schedule::rotates_by_age) {

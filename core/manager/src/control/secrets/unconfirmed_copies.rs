@@ -2,16 +2,17 @@
 //! credentials that cannot be disabled. Also records erasures that a client confirms itself.
 
 use wardroom_api::v1;
+use wardroom_state::State;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::credential::CredentialKey;
 use wardroom_state::model::file_record::FileRecordKey;
 use wardroom_state::model::ids::{NodeId, SecretId};
 use wardroom_state::model::unconfirmed_copy::{Closure, SecretValues, UnconfirmedCopy};
-use wardroom_state::{Feature, State};
 
 use crate::control::call::{Call, CallResult};
 use crate::control::plan::WriteOff;
 use crate::control::{list, plan};
+use crate::legacy::NeedsUpgrade;
 use crate::wire::error::Failure;
 
 /// How many copies of secret values one request can report as erased, or tell the cluster to stop tracking. The limit
@@ -24,7 +25,7 @@ pub(crate) async fn write_off(
     call: Call,
     request: v1::WriteOffCopiesRequest,
 ) -> CallResult<v1::WriteOffCopiesResponse> {
-    check_copy_tracking_supported(&call)?;
+    call.require(NeedsUpgrade::CopyTracking)?;
     let mut selected = WriteOff::default();
     let plan = call.make_plan(&request.plan_basis, |state, health| {
         selected = select_for_write_off(state, &request)?;
@@ -179,7 +180,7 @@ pub(crate) async fn confirm_erasure(
     call: Call,
     request: v1::ConfirmErasureRequest,
 ) -> CallResult<v1::ConfirmErasureResponse> {
-    check_copy_tracking_supported(&call)?;
+    call.require(NeedsUpgrade::CopyTracking)?;
     let copies: Option<Vec<FileRecordKey>> =
         request.file_records.iter().map(|id| list::parse_file_record_id(id)).collect();
     let mut copies = copies.ok_or_else(|| Failure::invalid("invalid holding id"))?;
@@ -187,13 +188,4 @@ pub(crate) async fn confirm_erasure(
     copies.truncate(COPIES_MAX);
     let committed = call.propose(Command::CloseCopies { copies, closure: Closure::Erased }).await?;
     Ok(v1::ConfirmErasureResponse { index: committed.index })
-}
-
-fn check_copy_tracking_supported(call: &Call) -> Result<(), Failure> {
-    if !call.replica.read(|state| state.supports(Feature::UNCONFIRMED_COPIES)) {
-        return Err(Failure::precondition(
-            "not all managers support tracking copies yet; upgrade the older ones first",
-        ));
-    }
-    Ok(())
 }

@@ -7,21 +7,12 @@ pub(super) mod nodes;
 pub(super) mod service_limits;
 
 use wardroom_api::v1;
-use wardroom_state::Feature;
 use wardroom_state::command::{Command, TeamChange};
 use wardroom_state::validate;
 
 use crate::control::call::{Call, CallResult};
+use crate::legacy::NeedsUpgrade;
 use crate::wire::error::Failure;
-
-/// Fails unless all managers support teams and the roles of Unix users. An older manager would ignore both.
-pub(super) fn check_teams_supported(call: &Call) -> Result<(), Failure> {
-    if !call.replica.read(|state| state.supports(Feature::TEAMS)) {
-        let text = "not all managers support teams and Unix users yet; upgrade the older ones first";
-        return Err(Failure::precondition(text));
-    }
-    Ok(())
-}
 
 /// Checks only the syntax of a team's name. The limit on the number of teams is left to the state machine.
 pub(super) fn check_name(name: &str) -> Result<(), Failure> {
@@ -30,7 +21,7 @@ pub(super) fn check_name(name: &str) -> Result<(), Failure> {
 }
 
 async fn propose_change(call: &Call, change: TeamChange) -> CallResult<u64> {
-    check_teams_supported(call)?;
+    call.require(NeedsUpgrade::Teams)?;
     Ok(call.propose(Command::Team(change)).await?.index)
 }
 

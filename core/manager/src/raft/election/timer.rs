@@ -24,6 +24,7 @@ use wardroom_api::v1;
 use wardroom_keys::Random;
 
 use crate::config::Timing;
+use crate::legacy::would_grant_vote;
 use crate::net::channel_pool::{ChannelPool, Lane};
 use crate::raft::Consensus;
 use crate::raft::stop_reason::StopReason;
@@ -405,21 +406,6 @@ impl Consensus {
 /// and the new voters.
 fn is_quorum(membership: &Membership, raft_ids: &BTreeSet<u64>) -> bool {
     membership.get_joint_config().iter().all(|voters| voters.intersection(raft_ids).count() > voters.len() / 2)
-}
-
-/// Whether the response to a pre-vote means that the voter would vote for this manager.
-///
-/// Managers of earlier releases do not understand pre-votes and refuse them all. They can be recognized because they
-/// include their last log entry in the response. Assume that such a manager would grant a real vote, unless its log is
-/// ahead of this manager's.
-fn would_grant_vote(response: &v1::VoteResponse, request: &v1::VoteRequest) -> bool {
-    if response.granted {
-        return true;
-    }
-    let (Some(voter_last), Some(own_last)) = (response.last, request.last) else {
-        return false;
-    };
-    (voter_last.term, voter_last.node, voter_last.index) <= (own_last.term, own_last.node, own_last.index)
 }
 
 #[cfg(test)]

@@ -12,16 +12,12 @@ use crate::command::MonitoringChange;
 use crate::event::ObjectKey;
 use crate::model::monitoring::{FormerOperator, Forwarder, Monitoring, MonitoringSettings};
 use crate::refusal::{Noun, Refusal};
-use crate::store::Feature;
 use crate::store::indexes::MONITORING;
 
 const FORWARDERS_MAX: usize = 32;
 const FORMER_OPERATORS_KEPT: usize = 100;
 
 pub(super) fn apply(transaction: &mut Transaction<'_>, change: &MonitoringChange) -> Result<(), Refusal> {
-    if !transaction.state.supports(Feature::MONITORING) {
-        return Ok(());
-    }
     match change {
         MonitoringChange::Configure(settings) => configure(transaction, settings),
         MonitoringChange::RecordFindings(changes) => alerts::record_findings(transaction, changes),
@@ -49,7 +45,7 @@ impl Transaction<'_> {
     pub(super) fn edit_monitoring(&mut self, edit: impl FnOnce(&mut Monitoring)) {
         let mut monitoring = self.state.monitoring().clone();
         edit(&mut monitoring);
-        self.set_hashed_field(MONITORING, |state| &mut state.format6.monitoring, ObjectKey::Monitoring, monitoring);
+        self.set_hashed_field(MONITORING, |state| &mut state.monitoring.alerts, ObjectKey::Monitoring, monitoring);
     }
 }
 

@@ -8,17 +8,18 @@
 use std::collections::BTreeSet;
 
 use crate::apply::transaction::Transaction;
+use crate::encoding::Feature;
 use crate::event::ObjectKey;
 use crate::model::access::{Access, Period, Rights, Share, Subject};
 use crate::model::operator::Operator;
 use crate::model::service::Service;
+use crate::store::State;
 use crate::store::indexes::{ACCESS_SINCE, ENDED_ACCESS, OPEN_ACCESS};
-use crate::store::{Feature, State};
 
 /// How many past periods of access, such as a removed operator's time as an admin, the access history keeps.
 const ENDED_KEPT: usize = if cfg!(test) { 8 } else { 5_000 };
 
-/// Starts the access history when the state reaches format 7.
+/// Starts the access history when the state reaches a format that has one.
 ///
 /// Nothing is known about the past, so the current access of each operator and service is assumed to date from its
 /// creation. If an existing cluster is being upgraded (`is_upgrade`), the history is marked as complete only from now
@@ -186,21 +187,21 @@ fn end_period(transaction: &mut Transaction<'_>, period: Period) {
 fn set_open_periods(transaction: &mut Transaction<'_>, subject: &Subject, periods: Vec<Period>) {
     let entry = if periods.is_empty() { None } else { Some(periods) };
     if transaction.state.access_history().open.get(subject) != entry.as_ref() {
-        transaction.set_map_entry(OPEN_ACCESS, |state| &mut state.format7.access.open, subject, entry);
+        transaction.set_map_entry(OPEN_ACCESS, |state| &mut state.access.history.open, subject, entry);
         // Clients get the access history together with the teams.
         transaction.emit_change(ObjectKey::Teams);
     }
 }
 
 fn set_ended_period(transaction: &mut Transaction<'_>, number: u64, period: Option<Period>) {
-    transaction.set_map_entry(ENDED_ACCESS, |state| &mut state.format7.access.ended, &number, period);
+    transaction.set_map_entry(ENDED_ACCESS, |state| &mut state.access.history.ended, &number, period);
     transaction.emit_change(ObjectKey::Teams);
 }
 
 fn set_complete_since(transaction: &mut Transaction<'_>, since_ms: i64) {
     transaction.set_hashed_field(
         ACCESS_SINCE,
-        |state| &mut state.format7.access.complete_since_ms,
+        |state| &mut state.access.history.complete_since_ms,
         ObjectKey::Teams,
         since_ms,
     );

@@ -8,14 +8,11 @@ use crate::model::ids::OperatorId;
 use crate::model::operator::OperatorRole;
 use crate::model::team::{Teams, patterns_overlap};
 use crate::refusal::{Noun, Refusal};
+use crate::store::State;
 use crate::store::indexes::TEAMS;
-use crate::store::{Feature, State};
 use crate::validate;
 
 pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &TeamChange) -> Result<(), Refusal> {
-    if !transaction.state.supports(Feature::TEAMS) {
-        return Ok(());
-    }
     match change {
         TeamChange::Create { name, patterns } => create(transaction, name, patterns),
         TeamChange::Update { name, add, remove } => update(transaction, name, add, remove),
@@ -35,7 +32,7 @@ impl Transaction<'_> {
     pub(super) fn edit_teams(&mut self, edit: impl FnOnce(&mut Teams)) {
         let mut teams = self.state.teams().clone();
         edit(&mut teams);
-        self.set_hashed_field(TEAMS, |state| &mut state.format6.teams, ObjectKey::Teams, teams);
+        self.set_hashed_field(TEAMS, |state| &mut state.access.teams, ObjectKey::Teams, teams);
     }
 
     /// Marks every service and task as changed, so that subscribers read them again.

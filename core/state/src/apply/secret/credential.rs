@@ -563,7 +563,7 @@ fn edit(transaction: &mut Transaction<'_>, key: &CredentialKey, change: impl FnO
 /// secret, and a change that an operator is about to confirm would be refused as out of date.
 fn store(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Option<Credential>) {
     if transaction.state.secrets().contains_key(&key.secret) {
-        transaction.set_map_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, credential);
+        transaction.set_map_entry(CREDENTIALS, |state| &mut state.secrets.credentials, key, credential);
         transaction.emit_change(ObjectKey::Secret(key.secret.clone()));
     } else {
         store_for_removed_secret(transaction, key, credential);
@@ -577,14 +577,14 @@ fn store_for_removed_secret(transaction: &mut Transaction<'_>, key: &CredentialK
         Some(credential) if credential.is_open() => Some(credential),
         _ => None,
     };
-    transaction.set_map_entry(CREDENTIALS, |state| &mut state.format8.credentials, key, open_credential);
+    transaction.set_map_entry(CREDENTIALS, |state| &mut state.secrets.credentials, key, open_credential);
 
     let id = &key.secret;
     let removed_at_ms =
-        transaction.state.format8.removed_with_credentials.get(id).copied().unwrap_or(transaction.now_ms);
+        transaction.state.secrets.removed_with_credentials.get(id).copied().unwrap_or(transaction.now_ms);
     let has_credentials = transaction.state.credentials_of(id).next().is_some();
     let entry = if has_credentials { Some(removed_at_ms) } else { None };
-    transaction.set_map_entry(REMOVED_WITH_CREDENTIALS, |state| &mut state.format8.removed_with_credentials, id, entry);
+    transaction.set_map_entry(REMOVED_WITH_CREDENTIALS, |state| &mut state.secrets.removed_with_credentials, id, entry);
     // Clients get the credentials of removed secrets as part of the cluster object.
     transaction.emit_change(ObjectKey::Cluster);
 }

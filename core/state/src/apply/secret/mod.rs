@@ -14,13 +14,14 @@ use super::transaction::Transaction;
 use super::version::{destroy_surplus_versions, every_version, forget_expiries_and_same_value_notes};
 use super::{check_unchanged, file_record};
 use crate::command::{CreateSecret, NewVersion, UpdateRetention, UpdateSecret};
+use crate::encoding::Feature;
 use crate::model::credential::{Kind, is_same_role};
 use crate::model::ids::{RotationId, SecretId, ServiceId, TaskId};
 use crate::model::secret::{Schedule, Secret, Version, VersionState, Versions, is_sensitive};
 use crate::model::service::Service;
 use crate::refusal::{Noun, Refusal};
+use crate::store::State;
 use crate::store::indexes::ROTATE_HOURS;
-use crate::store::{Feature, State};
 use crate::validate;
 
 /// The number of superseded versions that a new secret keeps for a rollback.
@@ -102,7 +103,7 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result
     remove_rotations(transaction, id);
     let pending_count = order_erasure_of_all_files(transaction, id, &name);
     forget_expiries_and_same_value_notes(transaction, id);
-    transaction.set_map_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, None);
+    transaction.set_map_entry(ROTATE_HOURS, |state| &mut state.secrets.rotate_hours, id, None);
 
     credential::list_both_accounts_for_withdrawal(transaction, id);
     credential::revoke(transaction, id, every_version);
@@ -329,7 +330,7 @@ pub(super) fn set_rotate_hours(
 ) -> Result<(), Refusal> {
     transaction.state.require(id)?;
     if transaction.state.rotate_hours(id) != hours {
-        transaction.set_map_entry(ROTATE_HOURS, |state| &mut state.format8.rotate_hours, id, hours.map(str::to_owned));
+        transaction.set_map_entry(ROTATE_HOURS, |state| &mut state.secrets.rotate_hours, id, hours.map(str::to_owned));
         transaction.mark_changed(id);
         audit_update(transaction, id, format!("rotation hours {}", shorten(hours.unwrap_or("any"), 200)));
     }

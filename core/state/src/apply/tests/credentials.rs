@@ -126,7 +126,9 @@ fn the_steps_of_a_removed_secret_are_stored_until_they_are_done() {
     let restarted = State::decode(&script.state.encode()).unwrap();
     assert_eq!((restarted.digest(), restarted.credentials_of_removed_secrets().count()), (script.state.digest(), 2));
     assert!(attempt(&mut script, &key(2, Kind::Account), CLOSED).contains("v2, app_1 and app_2: 2 sessions ended"));
-    assert_eq!(script.state.format8, crate::store::Format8::default());
+    let secrets = &script.state.secrets;
+    assert_eq!((secrets.credentials.len(), secrets.removed_with_credentials.len()), (0, 0));
+    assert_eq!((secrets.rotate_hours.len(), secrets.same_values.len()), (0, 0));
 }
 
 #[test]

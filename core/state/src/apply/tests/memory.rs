@@ -60,7 +60,7 @@ fn a_secret_takes_little_more_memory_than_its_value() {
         let (state, applied) = measured(|| applied(secrets));
         let snapshot = state.encode();
         let (_, restored) = measured(|| State::decode(&snapshot).unwrap());
-        let audit = postcard::to_allocvec(&state.base.audit).unwrap();
+        let audit = postcard::to_allocvec(&state.monitoring.audit).unwrap();
         let (_, audit) = measured(|| postcard::from_bytes::<AuditRecords>(&audit).unwrap());
         let used = [applied, restored].map(|bytes| (bytes - audit) / i64::from(secrets));
         assert!(used.iter().all(|bytes| *bytes <= LIMIT), "applied and restored: {used:?} bytes for each of {secrets}");

@@ -3,7 +3,7 @@
 //!
 //! # Guarantees
 //!
-//! - Since format 6, a record is opened for each file on a removed node, and for each value that `wardroom render` may
+//! - A record is opened for each file on a removed node, and for each value that `wardroom render` may
 //!   write into other files. It outlives its task, version and secret, so that a value is not reported as erased while
 //!   such a copy may exist.
 //! - A record is closed only if `render` has checked its files or an admin writes it off. Both are audited.
@@ -21,12 +21,13 @@ use wardroom_records::audit::{Event, Versions};
 use super::audit::shorten;
 use super::file_record;
 use super::transaction::Transaction;
+use crate::encoding::Feature;
 use crate::event::ObjectKey;
 use crate::model::file_record::{FileRecordKey, FileRecordState};
 use crate::model::ids::{NodeId, OperatorId, TaskId};
 use crate::model::unconfirmed_copy::{COPY_RECORDS_MAX, Closure, Holder, RENDERED_FILES_LABEL, UnconfirmedCopy};
+use crate::store::State;
 use crate::store::indexes::UNCONFIRMED_COPIES;
-use crate::store::{Feature, State};
 
 const PATHS_CHARACTERS_MAX: usize = 4_096;
 /// The placeholder target (file name) in the record of a secret value that `wardroom render` writes into other files.
@@ -36,7 +37,7 @@ const RENDERED_TARGET: &str = "../rendered";
 /// Starts to track a file as an unconfirmed copy, because its node is being removed and will never confirm the erasure.
 /// The caller must set the file record to `Unconfirmed`.
 pub(super) fn track_file_on_removed_node(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
-    let holder = match transaction.state.format5.runner_nodes.get(&key.node) {
+    let holder = match transaction.state.nodes.runners.get(&key.node) {
         Some(operator) => Holder::LostRunner { operator: operator_name(transaction.state, operator) },
         None => Holder::RemovedNode,
     };
@@ -49,21 +50,6 @@ fn operator_name(state: &State, id: &OperatorId) -> String {
         return operator.name.clone();
     }
     state.removed().get(id.as_str()).map(|tombstone| tombstone.name.clone()).unwrap_or_default()
-}
-
-/// Starts to track the files on nodes that were removed earlier as unconfirmed copies. This is done during the upgrade
-/// to format 6, which introduces such copies.
-pub(super) fn backfill_removed_nodes(transaction: &mut Transaction<'_>) {
-    let keys: Vec<FileRecordKey> = transaction
-        .state
-        .file_records()
-        .iter()
-        .filter(|(_, file_record)| file_record.state == FileRecordState::Unconfirmed)
-        .map(|(key, _)| key.clone())
-        .collect();
-    for key in &keys {
-        track_file_on_removed_node(transaction, key);
-    }
 }
 
 /// If the file `source` is delivered to a task of `wardroom render`, starts to track the files into which that command
@@ -86,7 +72,7 @@ pub(super) fn track_rendered_files(transaction: &mut Transaction<'_>, source: &F
 
 /// Starts to track an unconfirmed copy, and returns whether a new record was created under `key`.
 ///
-/// Returns `false` if the record exists already, if the state's format is older than 6, or if the version has so many
+/// Returns `false` if the record exists already, if the state's format has no such records, or if the version has so many
 /// copies that this one is only counted.
 fn start_tracking(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) -> bool {
     let state = &*transaction.state;
@@ -172,6 +158,6 @@ fn remove(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
 }
 
 fn store(transaction: &mut Transaction<'_>, key: &FileRecordKey, copy: Option<UnconfirmedCopy>) {
-    transaction.set_map_entry(UNCONFIRMED_COPIES, |state| &mut state.format6.unconfirmed_copies, key, copy);
+    transaction.set_map_entry(UNCONFIRMED_COPIES, |state| &mut state.secrets.unconfirmed_copies, key, copy);
     transaction.emit_change(ObjectKey::FileRecord(key.clone()));
 }

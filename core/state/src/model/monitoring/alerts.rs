@@ -121,7 +121,7 @@ pub enum Delivery {
     Heartbeat,
     Test,
     Failed(String),
-    /// The receiver will never accept the message with this number, so it is dropped. Since format 7.
+    /// The receiver will never accept the message with this number, so it is dropped.
     Refused {
         number: u64,
         error: String,

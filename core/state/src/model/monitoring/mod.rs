@@ -1,4 +1,4 @@
-//! Defines the monitoring data: findings, alert receivers, audit forwarders and backups. Since format 6.
+//! Defines the monitoring data: findings, alert receivers, audit forwarders and backups.
 
 mod alerts;
 mod backups;

@@ -81,7 +81,7 @@ pub enum Schedule {
     /// The new value is the output of the program with this name in the leader's hooks directory.
     Hook(String),
     /// The value is fetched from a source, which is an external system such as Vault. `from` has the form `SOURCE:PATH`
-    /// or `SOURCE:PATH#FIELD`. Since format 4.
+    /// or `SOURCE:PATH#FIELD`.
     Follow {
         from: String,
         /// How often the source is polled for a changed value. 0 means that it is not polled, because it creates a new
@@ -208,7 +208,7 @@ pub struct ExpiringVersion {
     pub version: u32,
 }
 
-/// The expiry date of a version's value. Since format 6.
+/// The expiry date of a version's value.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ValueExpiry {
     pub at_ms: i64,
@@ -216,8 +216,7 @@ pub struct ValueExpiry {
     pub names: Vec<String>,
 }
 
-/// A secret's retire hook: a program that revokes the secret's replaced values at the provider that issued them. Since
-/// format 7.
+/// A secret's retire hook: a program that revokes the secret's replaced values at the provider that issued them.
 ///
 /// A version is destroyed once the hook has succeeded for it. So an old version that still has its value is normally
 /// waiting for the hook.
@@ -226,7 +225,7 @@ pub struct RetireHook {
     pub name: String,
     /// The versions that the hook does not retire, because they were replaced before the secret got a hook.
     pub exempt: BTreeSet<u32>,
-    /// The last run of the hook for each version number. Only state format 7 uses this field; later formats record the
+    /// The last run of the hook for each version number. Only `apply::legacy` adds entries; later formats record the
     /// runs in the version's `Credential`.
     pub attempts: BTreeMap<u32, RetireAttempt>,
 }

@@ -3,16 +3,19 @@
 //! Old and new managers apply the same log during an upgrade. A feature therefore takes effect only once the state has
 //! the format that introduced it, and the rules from before that format must stay as they are.
 //!
-//! This list is not complete: `Command::format` says which format each command needs, and `validate::service_spec` has
-//! a rule of format 6.
-
-use crate::store::State;
+//! Other code asks for a feature by its name. Apart from this list, only `Command::format` and `snapshot` know the
+//! numbers, for the commands and for the stored fields.
 
 /// Data or a rule that earlier formats lack. The number is the first format that has it, and must never change.
 #[derive(Clone, Copy)]
 pub struct Feature(u8);
 
 impl Feature {
+    /// Several commands can be applied as one.
+    pub const COMMAND_GROUPS: Self = Self(4);
+    /// The leader accepts proposals, and requests for its commit index, from other managers.
+    pub const FORWARDED_PROPOSALS: Self = Self(4);
+    pub const ON_CHANGE_AUTO: Self = Self(4);
     /// The state records whether programs have read their files.
     pub const READS: Self = Self(4);
     /// A rotation can destroy the previous version once it is done.
@@ -24,6 +27,11 @@ impl Feature {
     pub const ROLLING_CONSTRAINTS: Self = Self(4);
 
     pub const AUDIT_ARCHIVE: Self = Self(5);
+    /// The first raise of a new cluster's format is not audited as an upgrade.
+    pub const SILENT_FIRST_RAISE: Self = Self(5);
+    pub const SETTING_TIME_BACK: Self = Self(5);
+    /// A manager puts its current time into every status that it sends, even a repeated one.
+    pub const CLOCK_IN_STATUS: Self = Self(5);
     pub const NETWORKS: Self = Self(5);
     pub const RUNNERS: Self = Self(5);
     pub const OPERATORS_ON_MANAGERS_POLICY: Self = Self(5);
@@ -52,6 +60,8 @@ impl Feature {
     pub const AUDIT_OF_REUSED_VALUES: Self = Self(6);
     pub const SKIPPING_TAKEN_VERSION_NAMES: Self = Self(6);
     pub const FORGETTING_DESTROYED_VERSIONS: Self = Self(6);
+    /// A service without secrets may mount a volume on the secrets directory.
+    pub const MOUNTS_ON_SECRETS_DIR: Self = Self(6);
 
     /// A secret value that a worker has inserted into a template is tracked with a file record of its own.
     pub const INSERTIONS: Self = Self(7);
@@ -68,6 +78,7 @@ impl Feature {
     pub const KEEPING_FAILED_DELIVERIES: Self = Self(7);
 
     pub const CREDENTIALS: Self = Self(8);
+    pub const ROTATE_HOURS: Self = Self(8);
     /// The state stores which secrets each task is still copying into its Docker Swarm, as its worker reports them.
     pub const SYNCING_REPORTS: Self = Self(8);
     pub const RESTORE_CONFIRMATION_TIME: Self = Self(8);
@@ -77,11 +88,21 @@ impl Feature {
     /// because the receipt may have been delayed.
     pub const LATE_DELIVERY_RECEIPTS: Self = Self(8);
     pub const AUDIT_OF_SENSITIVE_LABEL: Self = Self(8);
+
+    pub fn is_in(self, format: impl Into<u32>) -> bool {
+        format.into() >= u32::from(self.0)
+    }
 }
 
-impl State {
-    /// Whether the state's format has the feature, which means that every manager supports it.
-    pub fn supports(&self, Feature(first_format): Feature) -> bool {
-        self.format() >= first_format
+/// Returns the newest state format that the given release of wardroom supports, for example 5 for `0.3.0`. A release
+/// that is not listed here is assumed to support the same format as this build.
+pub fn newest_format(version: &str) -> u8 {
+    match version {
+        "0.1.0" => 3,
+        "0.2.0" => 4,
+        "0.3.0" => 5,
+        "0.4.0" => 6,
+        "0.5.0" => 7,
+        _ => super::FORMAT,
     }
 }
