@@ -87,8 +87,7 @@ impl TemporaryService {
 
     /// Waits until the worker has confirmed every secret file, and returns the task that holds them.
     pub async fn wait_for_delivery(&mut self, session: &Session) -> Result<v1::Task, Report> {
-        let result =
-            wait::until_stalled(&session.client, WATCHED_KINDS, self.index, |view| self.observe(view), |_| {}).await;
+        let result = wait::until_stalled(&session.client, WATCHED_KINDS, self.index, |view| self.observe(view)).await;
         match result {
             Ok(Ok(task)) => Ok(task),
             Ok(Err(reason)) => {
@@ -137,8 +136,7 @@ impl TemporaryService {
             }
         };
 
-        let result =
-            wait::until_stalled(&session.client, WATCHED_KINDS, index, |view| self.erasure_state(view), |_| {}).await;
+        let result = wait::until_stalled(&session.client, WATCHED_KINDS, index, |view| self.erasure_state(view)).await;
         if result.is_err() {
             session.output.note("the erasure of the files is not confirmed yet; `wardroom secret holders` shows where");
         }

@@ -16,6 +16,8 @@ use crate::output::Output;
 pub const DEADLINE: Duration = crate::verdict::DEFAULT_STALL_TIMEOUT;
 /// How long a lost connection may take to return, for example while a manager restarts.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
+/// Stands for a longer timeout, which could overflow the clock.
+const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// The time that we allow, after a reconnect, for the events that we missed to arrive.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 
@@ -31,8 +33,7 @@ pub async fn until<T>(
         Some(result) => Observation::Done(result),
         None => Observation::Pending { progress: (), timeout: DEADLINE },
     };
-    let ignore_progress = |(): &()| {};
-    until_stalled(client, kinds, index, observe, ignore_progress).await
+    until_stalled(client, kinds, index, observe).await
 }
 
 /// Awaits `waiting`, unless the user presses Ctrl-C. The error then says that the change continues, and that `command`
@@ -70,10 +71,9 @@ pub async fn until_stalled<P: PartialEq, T>(
     kinds: &[Kind],
     index: u64,
     observe: impl FnMut(&ClusterView) -> Observation<P, T>,
-    on_progress: impl FnMut(&P),
 ) -> Result<T, Box<ClusterView>> {
     let mut live = LiveView::new(client, kinds);
-    live.until_stalled(index, observe, on_progress).await.ok_or(live.view)
+    live.until_stalled(index, observe).await.ok_or(live.view)
 }
 
 /// A copy of the cluster's state that is kept up to date from the manager's event stream. Several waits can share one
@@ -94,10 +94,18 @@ impl LiveView {
         Self { feed, view: Box::default(), has_snapshot: false, is_current: false }
     }
 
+    pub(super) fn view(&self) -> &ClusterView {
+        &self.view
+    }
+
+    pub(super) fn into_view(self) -> Box<ClusterView> {
+        self.view
+    }
+
     /// Calls `observe` on each new view until it returns `Done`, and returns that result.
     ///
-    /// Returns `None` if progress stalls, or if the connection is lost and doesn't come back in time. `on_progress` is
-    /// called whenever the progress changes. `index` is the Raft index of the change, and older views are skipped.
+    /// Returns `None` if progress stalls, or if the connection is lost and doesn't come back in time. `index` is
+    /// the Raft index of the change, and older views are skipped.
     ///
     /// `observe` is called once more when the timeout expires, because a change can finish without any new event. For
     /// example, a service only has to keep running for long enough.
@@ -105,7 +113,6 @@ impl LiveView {
         &mut self,
         index: u64,
         mut observe: impl FnMut(&ClusterView) -> Observation<P, T>,
-        mut on_progress: impl FnMut(&P),
     ) -> Option<T> {
         let Self { feed, view, has_snapshot, is_current } = self;
         // Only a current view is observed: one that is connected and includes the change. A view that was current for
@@ -152,8 +159,7 @@ impl LiveView {
             match observe(view) {
                 Observation::Done(result) => return Some(result),
                 Observation::Pending { progress, timeout } if last_progress.as_ref() != Some(&progress) => {
-                    on_progress(&progress);
-                    give_up_at = Instant::now() + timeout;
+                    give_up_at = Instant::now() + timeout.min(TIMEOUT_MAX);
                     last_progress = Some(progress);
                 }
                 Observation::Pending { .. } if is_overdue => return None,

@@ -26,7 +26,7 @@ mod recorder;
 mod table;
 
 pub use frontend::{Ask, Frontend, Note, NoteLevel, ReviewedCluster};
-pub use outcome::{Change, Created, CreatedKind, Outcome};
+pub use outcome::{Change, Created, CreatedKind, KeyTarget, Outcome};
 pub use plan::{Basis, Listing, Plan, check_runnable};
 pub use plan_refusal::PlanRefusal;
 pub use plan_text::Overview;

@@ -1,5 +1,6 @@
 //! Defines the results that commands report to the front end in addition to their printed output.
 
+use wardroom_api::v1;
 use wardroom_api::v1::{Confidential, LockStatus};
 
 #[derive(Debug)]
@@ -39,6 +40,9 @@ pub enum Change {
     },
     Service {
         id: String,
+        /// The service's update status from before this change, so that the result of an earlier update is not
+        /// mistaken for the result of this one.
+        earlier_update: Option<v1::UpdateStatus>,
     },
     Node {
         id: String,
@@ -49,11 +53,25 @@ pub enum Change {
         gap_ms: u64,
     },
     Root,
+    /// A new unlock key, which the user still has to activate.
     UnlockKey,
+    /// The managers switch to an activated unlock key, or stop requiring one.
+    Lock(KeyTarget),
     DiskKeys {
         /// The sequence number of this rotation of the managers' disk encryption keys (DEKs).
         order: u64,
     },
+}
+
+/// The keys that every manager should have after a change of the unlock key or of the disk encryption keys (DEKs).
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct KeyTarget {
+    /// The sequence number of the disk key (DEK) rotation that each manager must finish, or 0 if there is none.
+    pub dek_order: u64,
+    /// The lowest epoch (sequence number) of the unlock key that a manager may be using. 0 accepts any key.
+    pub unlock_key_epoch: u32,
+    /// Whether each manager must require the unlock key to open its disk. `None` accepts either setting.
+    pub locks: Option<bool>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

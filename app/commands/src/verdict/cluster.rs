@@ -1,19 +1,15 @@
-//! Works out the progress and result of changes to services, nodes and the cluster's keys.
-
-use std::time::Duration;
+//! Works out the progress and result of changes to services, nodes and the managers' keys.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Availability, Role};
+use wardroom_api::v1::{Availability, RestartCondition, Role, ServiceSpec, UpdateStatus};
 use wardroom_report::{Exit, Report};
 use wardroom_view::members::{self, RaftStatus};
 use wardroom_view::service_status::{self, ServiceStatus};
 use wardroom_view::{Capabilities, format, key_changes, keys, secrets, time};
 
-use super::keys::{KeyTarget, incomplete_error, key_progress};
-use super::{State, Verdict, VerdictInputs};
-
-/// How long a node may take for one step, such as copying the log or stopping a task.
-const NODE_STEP_TIMEOUT: Duration = Duration::from_secs(60);
+use super::keys::{KeyProgress, incomplete_error, key_progress};
+use super::{NO_STALL_TIMEOUT, NODE_STEP_TIMEOUT, State, Verdict, VerdictInputs};
+use crate::output::{KeyTarget, NoteLevel};
 
 /// Returns the verdict on a transfer of leadership to the node `id`, which is complete as soon as it is accepted.
 /// `gap_ms` is how long the cluster couldn't accept changes.
@@ -25,34 +21,56 @@ pub(super) fn leader(view: &ClusterView, id: &str, gap_ms: u64) -> Verdict {
     ))
 }
 
-/// Judges a change of a service by its current status.
-pub(super) fn service(inputs: &VerdictInputs<'_>, id: &str) -> Verdict {
-    let Some(service) = inputs.view.services.get(id) else {
-        return Verdict::failed(Report::new(Exit::Conflict, "the service has been removed"));
+/// Judges a change of a service by its current status, in which `earlier_update` is ignored.
+pub(super) fn service(inputs: &VerdictInputs<'_>, id: &str, earlier_update: Option<&UpdateStatus>) -> Verdict {
+    let view = inputs.view;
+    let Some(service) = view.services.get(id) else {
+        let error = Report::new(Exit::Conflict, "the service was removed in the meantime");
+        return Verdict::failed(error.hint("`wardroom audit ls` shows who removed it"));
     };
-    of_service_status(format::service_name(service), service_status::of_service(inputs.view, service, inputs.now_ms))
-}
-
-/// Converts the status of the service `name` into a verdict.
-pub fn of_service_status(name: &str, status: ServiceStatus) -> Verdict {
-    match status {
-        ServiceStatus::Settled => Verdict::done(format!("{name}: every task is running and has its files")),
-        ServiceStatus::Done => Verdict::done(format!("{name}: the job is done")),
-        // No timeout is needed, because the status changes to `Failed` when a step takes too long.
-        ServiceStatus::Waiting(wait) => Verdict::under_way(format!("{name}: {}", wait.what), Duration::MAX),
-        ServiceStatus::Failed(failure) if failure.is_timeout => {
-            let text = format!("service {name}: {}", failure.reason);
-            let error = Report::new(Exit::Timeout, &text).hint(failure.advice);
-            Verdict { state: State::Stalled(error), text, notes: Vec::new() }
+    let name = format::service_name(service);
+    let tasks: Vec<_> = view.tasks_of_service(id).collect();
+    let (text, verification) = match service_status::evaluate(view, service, &tasks, earlier_update, inputs.now_ms) {
+        ServiceStatus::Settled => {
+            let verification = if service.spec.as_ref().is_some_and(may_still_exit) {
+                format!("started and is still running; `wardroom service ps {name}` will show its result")
+            } else {
+                "converged".to_owned()
+            };
+            ("every task is running and has its files", verification)
+        }
+        ServiceStatus::Done => ("the job is done", "converged: its job is done".to_owned()),
+        // The status changes to `Failed` when a step takes too long, so only a lost connection stalls this wait.
+        ServiceStatus::Waiting(wait) => {
+            let verdict = Verdict::waiting(inputs, format!("{name}: {}", wait.what), NO_STALL_TIMEOUT, || {
+                Report::new(Exit::Timeout, "the change was accepted, but the cluster has stopped responding")
+                    .hint(format!("the change continues; `wardroom service ps {id}` shows its progress"))
+            });
+            return Verdict { due_ms: Some(wait.until_ms), ..verdict };
         }
         ServiceStatus::Failed(failure) => {
-            Verdict::failed(Report::failure(format!("service {name}: {}", failure.reason)).hint(failure.advice))
+            let text = format!("service {name}: {}", failure.reason);
+            return if failure.is_timeout {
+                Verdict::stalled(Report::new(Exit::Timeout, text).hint(failure.advice))
+            } else {
+                Verdict::failed(Report::failure(text).hint(failure.advice))
+            };
         }
         // These reasons continue the sentence, as in `service update paused` or `service rolled back`.
         ServiceStatus::Paused(failure) | ServiceStatus::RolledBack(failure) => {
-            Verdict::failed(Report::failure(format!("service {}", failure.reason)).hint(failure.advice))
+            return Verdict::failed(Report::failure(format!("service {}", failure.reason)).hint(failure.advice));
         }
-    }
+    };
+    let mut verdict = Verdict::done(format!("{name}: {text}"));
+    // Scripts that were written for Docker look for this line.
+    verdict.note(NoteLevel::Info, format!("verify: Service {id} {verification}"));
+    verdict
+}
+
+/// Whether the service runs a program that is expected to exit. It may still fail, so its result is not known yet.
+fn may_still_exit(spec: &ServiceSpec) -> bool {
+    let condition = spec.restart_or_default().condition();
+    matches!(condition, RestartCondition::None | RestartCondition::OnFailure) && (spec.global || spec.replicas > 0)
 }
 
 /// Judges a change of a node's role or availability. It is done once the node has that role and, if it is being
@@ -91,47 +109,52 @@ fn waiting_for_nodes(inputs: &VerdictInputs<'_>, text: &str) -> Verdict {
     Verdict::waiting(inputs, text, NODE_STEP_TIMEOUT, || Report::new(Exit::Timeout, text))
 }
 
-/// Judges a rotation of the root CA. It is done once every node has a new certificate.
-pub(super) fn root(inputs: &VerdictInputs<'_>) -> Verdict {
-    let change = key_changes::root_rotation(inputs.view);
-    if change.is_done() {
-        return Verdict::done("every node has a certificate from the new root CA");
-    }
-    let (done, total) = change.done_and_total();
-    let (_all_pending, down_nodes) = change.pending_hostnames();
-    let mut text = format!("{}: {done} of {total} done", change.description);
-    if !down_nodes.is_empty() {
-        text = format!("{text}; waiting for {} to come back", down_nodes.join(", "));
-    }
-    waiting_for_nodes(inputs, &text)
-}
-
 /// Returns the verdict on replacing the unlock key. It is done once the user has confirmed that they stored the new
 /// key, and every manager has switched to it.
 pub(super) fn unlock_key(inputs: &VerdictInputs<'_>) -> Verdict {
     let view = inputs.view;
-    if !Capabilities::of(view).confirms_unlock_key {
-        return Verdict::done("managers now require the new unlock key");
-    }
-    if !keys::is_unlock_key_active(view) {
+    if Capabilities::of(view).confirms_unlock_key && !keys::is_unlock_key_active(view) {
         return waiting_for_nodes(inputs, "a new unlock key was created: show it, store it safely, and confirm it");
     }
-    let success_text = "every manager uses the new unlock key";
     // A new unlock key comes with a rotation of the disk keys, which every manager must finish.
-    match key_changes::latest_unlock_key_rotation(view) {
-        Some(dek_order) => disk_keys(inputs, dek_order, success_text),
-        None => Verdict::done(success_text),
+    let dek_order = key_changes::latest_unlock_key_rotation(view).unwrap_or(0);
+    lock(inputs, KeyTarget { dek_order, ..KeyTarget::default() })
+}
+
+/// Returns the verdict on a change of the key that the managers' disks require. It is done once every manager has the
+/// keys that `target` describes.
+pub(super) fn lock(inputs: &VerdictInputs<'_>, target: KeyTarget) -> Verdict {
+    // The managers of a Docker Swarm apply the change immediately, and report no progress.
+    if !Capabilities::of(inputs.view).reports_disk_keys {
+        return Verdict::done("managers now require the new unlock key");
     }
+    let (accepted, success) = match target.locks {
+        Some(false) => ("the setting was changed", "no manager requires an unlock key"),
+        Some(true) | None => ("the unlock key is active", "every manager uses the new unlock key"),
+    };
+    let managers = key_progress(inputs.view, target);
+    if inputs.has_stalled && !managers.is_complete() && managers.only_down_managers_left() {
+        let note =
+            format!("these managers will apply the change when they are back online: {}", managers.pending_text());
+        let mut verdict = Verdict::new(State::Deferred, format!("{accepted}; {note}"));
+        verdict.note(NoteLevel::Note, note);
+        return verdict;
+    }
+    of_managers(inputs, &managers, success, &format!("{accepted}, but not every manager has applied the change yet"))
 }
 
 /// Returns the verdict on a rotation of the managers' disk encryption keys (DEKs). `order` is the rotation's sequence
 /// number. The rotation is done once every manager has applied it.
-pub(super) fn disk_keys(inputs: &VerdictInputs<'_>, order: u64, success_text: &str) -> Verdict {
+pub(super) fn disk_keys(inputs: &VerdictInputs<'_>, order: u64) -> Verdict {
     let managers = key_progress(inputs.view, KeyTarget { dek_order: order, ..KeyTarget::default() });
+    let success = "every manager has a new disk key; the old keys are destroyed";
+    of_managers(inputs, &managers, success, &format!("DEK rotation {order} is not finished"))
+}
+
+fn of_managers(inputs: &VerdictInputs<'_>, managers: &KeyProgress, success: &str, failure: &str) -> Verdict {
     if managers.is_complete() {
-        return Verdict::done(success_text);
+        return Verdict::done(success);
     }
-    Verdict::waiting(inputs, format!("new disk keys: {}", managers.text()), managers.stall_timeout(), || {
-        incomplete_error(&format!("DEK rotation {order} is not finished"), &managers)
-    })
+    let text = format!("new disk keys: {}", managers.text());
+    Verdict::waiting(inputs, text, managers.stall_timeout(), || incomplete_error(failure, managers))
 }

@@ -13,8 +13,9 @@ use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, ErasureStatus, swarm};
 use wardroom_view::{Backend, Capabilities, credentials, format};
 
-use super::keys::{self, KeyProgress, KeyTarget};
+use super::keys::{self, KeyProgress};
 use super::{ALL_VERSIONS, DEFAULT_STALL_TIMEOUT, Verdict, VerdictInputs, leftovers};
+use crate::output::KeyTarget;
 use crate::output::NoteLevel;
 
 /// How long we wait for a container in a Docker Swarm to stop before we report the erasure as stalled.

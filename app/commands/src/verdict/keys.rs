@@ -8,7 +8,7 @@ use wardroom_api::v1::{self, NodeState, Role};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::enum_names;
 
-use crate::output::natural_order;
+use crate::output::{KeyTarget, natural_order};
 use crate::time;
 
 /// How long to wait for managers to switch to a new encryption key, counted from the last progress. It applies while at
@@ -17,19 +17,6 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for managers to switch to a new encryption key if all that haven't switched are down. We still wait
 /// briefly, because one of them may just be restarting.
 const DOWN_TIMEOUT: Duration = Duration::from_secs(3);
-
-/// The keys that every manager should have after a change of the unlock key or of the disk encryption keys (DEKs).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct KeyTarget {
-    /// The Raft index at which the key change was accepted. Cluster state from before this index is ignored.
-    pub index: u64,
-    /// The sequence number of the disk key (DEK) rotation that each manager must finish, or 0 if there is none.
-    pub dek_order: u64,
-    /// The lowest epoch (sequence number) of the unlock key that a manager may be using. 0 accepts any key.
-    pub unlock_key_epoch: u32,
-    /// Whether each manager must require the unlock key to open its disk. `None` accepts either setting.
-    pub locks: Option<bool>,
-}
 
 /// How far a manager has got with switching to a new unlock key or disk encryption key (DEK).
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -5,7 +5,7 @@ use wardroom_view::testing;
 
 use super::*;
 
-const TARGET: KeyTarget = KeyTarget { index: 10, dek_order: 4, unlock_key_epoch: 3, locks: Some(true) };
+const TARGET: KeyTarget = KeyTarget { dek_order: 4, unlock_key_epoch: 3, locks: Some(true) };
 
 /// Three managers and a worker during a DEK rotation that m1 has finished.
 fn view() -> ClusterView {
@@ -110,7 +110,7 @@ fn a_dek_rotation_alone_requires_no_new_unlock_key() {
 
 #[test]
 fn turning_autolock_off_waits_until_no_disk_needs_a_key() {
-    let target = KeyTarget { dek_order: 0, unlock_key_epoch: 0, locks: Some(false), ..TARGET };
+    let target = KeyTarget { dek_order: 0, unlock_key_epoch: 0, locks: Some(false) };
     let mut view = view();
     assert_eq!(key_progress(&view, target).pending().count(), 2);
     for manager in &mut keys(&mut view).managers {

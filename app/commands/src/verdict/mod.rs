@@ -10,6 +10,7 @@ pub mod delivery;
 mod erasure;
 pub mod keys;
 pub mod leftovers;
+pub mod root;
 pub mod rotation;
 #[cfg(test)]
 mod tests;
@@ -17,15 +18,19 @@ mod tests;
 use std::time::Duration;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::AuditRecord;
+use wardroom_api::v1::{AuditRecord, Kind};
 use wardroom_report::{Exit, Report};
+use wardroom_view::copies;
 
-pub use self::cluster::of_service_status;
 pub use self::erasure::Revocation;
 use crate::output::{Change, Note, NoteLevel};
 
 /// How long to wait for the workers' responses before a change counts as stalled.
 pub const DEFAULT_STALL_TIMEOUT: Duration = Duration::from_secs(10);
+/// For a change whose steps have time limits of their own, so that it reports by itself when one takes too long.
+const NO_STALL_TIMEOUT: Duration = Duration::MAX;
+/// How long a node may take for one step, such as copying the log or stopping a task.
+const NODE_STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const ACCEPTED: &str = "accepted";
 /// The version number that stands for all versions of a secret, as it does in the API.
 const ALL_VERSIONS: u32 = 0;
@@ -50,6 +55,8 @@ pub struct Verdict {
     pub text: String,
     /// Warnings and remarks, for example that a backup still contains an erased value.
     pub notes: Vec<Note>,
+    /// When the verdict changes even without a new event, for example because a task has then run for long enough.
+    pub due_ms: Option<i64>,
 }
 
 #[derive(Debug)]
@@ -60,6 +67,8 @@ pub enum State {
     },
     /// The change isn't making progress. The error says why, and the change continues once that cause is gone.
     Stalled(Report),
+    /// Only nodes that are down have yet to apply the change. They do so when they return, so a command succeeds.
+    Deferred,
     Failed(Report),
     Done,
 }
@@ -80,13 +89,12 @@ impl Verdict {
             Change::Erasure { secret_id, secret_name, version, order } => {
                 Revocation::of(inputs, secret_id, secret_name, *version, *order).verdict(inputs)
             }
-            Change::Service { id } => cluster::service(inputs, id),
+            Change::Service { id, earlier_update } => cluster::service(inputs, id, earlier_update.as_ref()),
             Change::Node { id } => cluster::node(inputs, id),
-            Change::Root => cluster::root(inputs),
+            Change::Root => root::judge(inputs),
             Change::UnlockKey => cluster::unlock_key(inputs),
-            Change::DiskKeys { order } => {
-                cluster::disk_keys(inputs, *order, "every manager has a new disk key; the old keys are destroyed")
-            }
+            Change::Lock(target) => cluster::lock(inputs, *target),
+            Change::DiskKeys { order } => cluster::disk_keys(inputs, *order),
         }
     }
 
@@ -96,16 +104,26 @@ impl Verdict {
         Self::under_way(ACCEPTED, DEFAULT_STALL_TIMEOUT)
     }
 
+    fn new(state: State, text: impl Into<String>) -> Self {
+        Self { state, text: text.into(), notes: Vec::new(), due_ms: None }
+    }
+
     fn under_way(text: impl Into<String>, stall_timeout: Duration) -> Self {
-        Self { state: State::UnderWay { stall_timeout }, text: text.into(), notes: Vec::new() }
+        Self::new(State::UnderWay { stall_timeout }, text)
     }
 
     pub fn done(text: impl Into<String>) -> Self {
-        Self { state: State::Done, text: text.into(), notes: Vec::new() }
+        Self::new(State::Done, text)
     }
 
     fn failed(error: Report) -> Self {
-        Self { text: error.message.clone(), state: State::Failed(error), notes: Vec::new() }
+        let text = error.message.clone();
+        Self::new(State::Failed(error), text)
+    }
+
+    fn stalled(error: Report) -> Self {
+        let text = error.message.clone();
+        Self::new(State::Stalled(error), text)
     }
 
     /// Returns the verdict on a change that isn't finished. Normally it is "under way", with `text` as the progress. If
@@ -119,11 +137,7 @@ impl Verdict {
         stall_timeout: Duration,
         error: impl FnOnce() -> Report,
     ) -> Self {
-        if !inputs.has_stalled {
-            return Self::under_way(text, stall_timeout);
-        }
-        let error = error();
-        Self { text: error.message.clone(), state: State::Stalled(error), notes: Vec::new() }
+        if inputs.has_stalled { Self::stalled(error()) } else { Self::under_way(text, stall_timeout) }
     }
 
     /// Combines the verdicts on the parts of one change into one. Returns `None` if all parts are done.
@@ -146,7 +160,7 @@ impl Verdict {
                     errors.push(error);
                 }
                 State::Failed(error) => errors.push(error),
-                State::Done => {}
+                State::Deferred | State::Done => {}
             }
         }
 
@@ -157,9 +171,7 @@ impl Verdict {
             return None;
         }
         let error = Report::combine(errors);
-        let text = error.message.clone();
-        let state = if is_any_stalled { State::Stalled(error) } else { State::Failed(error) };
-        Some(Self { state, text, notes: Vec::new() })
+        Some(if is_any_stalled { Self::stalled(error) } else { Self::failed(error) })
     }
 
     pub fn is_under_way(&self) -> bool {
@@ -174,12 +186,24 @@ impl Verdict {
     pub fn into_result(self) -> Result<(), Report> {
         match self.state {
             State::Stalled(error) | State::Failed(error) => Err(error),
-            State::UnderWay { .. } | State::Done => Ok(()),
+            State::UnderWay { .. } | State::Deferred | State::Done => Ok(()),
         }
     }
 
     fn note(&mut self, level: NoteLevel, text: impl Into<String>) {
         self.notes.push(Note { level, text: text.into() });
+    }
+}
+
+/// The kinds of objects that a view must contain for the verdict on this change.
+pub fn kinds(change: &Change) -> &'static [Kind] {
+    match change {
+        Change::Rotation { .. } | Change::Erasure { .. } | Change::Node { .. } => copies::KINDS,
+        Change::Service { .. } => &[Kind::Service, Kind::Task, Kind::FileRecord, Kind::Node, Kind::Rotation],
+        Change::Root => &[Kind::Cluster, Kind::Node, Kind::Operator],
+        Change::Leader { .. } | Change::UnlockKey | Change::Lock(_) | Change::DiskKeys { .. } => {
+            &[Kind::Cluster, Kind::Node]
+        }
     }
 }
 

@@ -11,15 +11,12 @@ use wardroom_api::{ClusterView, Labeled, RotationMessage};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{self, ErasureStatus, swarm};
-use wardroom_view::{Capabilities, credentials, format, old_values, rotations, secrets, service_status};
+use wardroom_view::{Capabilities, credentials, format, members, old_values, rotations, secrets, service_status};
 
 use super::delivery::DeliveryStatus;
-use super::{DEFAULT_STALL_TIMEOUT, Verdict, VerdictInputs, leftovers};
+use super::{DEFAULT_STALL_TIMEOUT, NO_STALL_TIMEOUT, Verdict, VerdictInputs, leftovers};
 use crate::output::NoteLevel;
 
-/// How long to wait for a rotation in a Docker Swarm. This is practically unlimited, because the process that runs the
-/// rotation knows the time limits of the services, and reports when one is exceeded.
-const SWARM_ROTATION_TIMEOUT: Duration = Duration::from_secs(7 * 24 * 3_600);
 /// How long we wait for the replaced tasks to stop, and for their workers to confirm that the old value is erased.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for an old value to be erased if we already know that something prevents that.
@@ -97,13 +94,13 @@ fn judge_running(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict
     }
 
     // A Docker Swarm doesn't run rotations. There, the client runs them, and reports when a step takes too long.
-    let is_docker_swarm = !Capabilities::of(view).runs_rotations;
-    let timeout = if is_docker_swarm { SWARM_ROTATION_TIMEOUT } else { stall_timeout(view, rotation) };
+    let runs_rotations = Capabilities::of(view).runs_rotations;
+    let timeout = if runs_rotations { stall_timeout(view, rotation) } else { NO_STALL_TIMEOUT };
     let mut verdict = Verdict::waiting(inputs, running_text(view, rotation), timeout, || stalled_error(view, rotation));
     // The command may now wait for minutes without any output. Say why, so that it doesn't look like a hang to someone
     // reading a script's log.
     if let Some(cause) = rotations::swarm_block_reason(rotation)
-        && is_docker_swarm
+        && !runs_rotations
     {
         verdict.note(NoteLevel::Note, format!("the rotation has to wait: {cause}"));
     }
@@ -120,8 +117,7 @@ fn running_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     // only include the one task that copies the secret into the Swarm, which is updated at once and says nothing about
     // the Swarm's own services.
     let mut services = rotation.services.iter().filter_map(|progress| view.services.get(&progress.service_id));
-    let is_docker_swarm = !Capabilities::of(view).runs_rotations;
-    let involves_swarm = is_docker_swarm || services.any(swarm::is_sync_service);
+    let involves_swarm = !Capabilities::of(view).runs_rotations || services.any(swarm::is_sync_service);
     let progress = if involves_swarm && !message.is_empty() { message.clone() } else { progress_text(view, rotation) };
     format!("rotating {} to v{to}: {progress}", display_name(name))
 }
@@ -152,8 +148,7 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
         verdict.note(NoteLevel::Warning, text);
     }
     // On a Docker Swarm, a finished rotation has a message only if the old version could not be removed.
-    let is_docker_swarm = !capabilities.runs_rotations;
-    if is_docker_swarm && !rotation.message.is_empty() {
+    if !capabilities.runs_rotations && !rotation.message.is_empty() {
         verdict.note(NoteLevel::Warning, &rotation.message);
     }
     if erases_old && capabilities.confirms_erasures {
@@ -304,14 +299,8 @@ fn note_kept_versions(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::
 /// Returns how long the rotation may go without progress before it counts as stalled. Normally, that is the longest
 /// time that one update step may take in any of the affected services.
 fn stall_timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
-    // If the secret is synced to a Docker Swarm, wait only briefly while that Swarm is stuck, but practically forever
-    // while it is updating its services.
-    match RotationMessage::parse(&rotation.message) {
-        Some(RotationMessage::SwarmNotSynced { .. } | RotationMessage::SwarmBlocked { .. }) => {
-            return DEFAULT_STALL_TIMEOUT;
-        }
-        Some(RotationMessage::SwarmBusy { .. }) => return SWARM_ROTATION_TIMEOUT,
-        _ => {}
+    if let Some(timeout) = swarm_timeout(view, rotation) {
+        return timeout;
     }
     let specs = rotation.services.iter().filter_map(|progress| {
         let service = view.services.get(&progress.service_id)?;
@@ -321,6 +310,29 @@ fn stall_timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
         Some(longest_ms) => Duration::from_millis(longest_ms),
         None => DEFAULT_STALL_TIMEOUT,
     }
+}
+
+/// Returns the timeout while a Docker Swarm that the secret is synced to lacks the new version. We wait only briefly if
+/// that Swarm is stuck, but as long as it takes while it is updating its services.
+fn swarm_timeout(view: &ClusterView, rotation: &v1::Rotation) -> Option<Duration> {
+    if rotation.phase() != RotationPhase::Rolling {
+        return None;
+    }
+    let mut timeout = None;
+    for progress in &rotation.services {
+        if !view.services.get(&progress.service_id).is_some_and(swarm::is_sync_service) {
+            continue;
+        }
+        let is_syncing = view.tasks_of_service(&progress.service_id).any(|task| members::is_task_running(view, task));
+        if !is_syncing || rotations::swarm_block_reason(rotation).is_some() {
+            return Some(DEFAULT_STALL_TIMEOUT);
+        }
+        // The leader counts the task that syncs as settled only once the Swarm has the version.
+        if progress.settled < progress.tasks {
+            timeout = Some(NO_STALL_TIMEOUT);
+        }
+    }
+    timeout
 }
 
 /// Formats the progress of a rotation. For example, `1 of 4 tasks updated, 0 stable`. If some tasks have the new file

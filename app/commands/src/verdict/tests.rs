@@ -194,3 +194,23 @@ fn a_paused_rotation_stalls_at_once_and_says_how_to_continue() {
     let hint = error.hint.unwrap();
     assert!(hint.contains("rotation resume db") && hint.contains("rotation cancel db"), "{hint}");
 }
+
+#[test]
+fn a_synced_swarm_has_no_time_limit_unless_it_is_stuck() {
+    let timeout = |task: TaskState, edit: fn(&mut Rotation)| {
+        let mut view = rotated();
+        let spec = view.services.get_mut("s").unwrap().spec.as_mut().unwrap();
+        spec.run.get_or_insert_default().set_executor(wardroom_api::v1::Executor::Swarm);
+        view.tasks.insert("t".into(), Task { state: task.into(), ..testing::task("t", "s", "n1") });
+        let change = rotate(&mut view, RotationPhase::Rolling, edit);
+        let State::UnderWay { stall_timeout } = judged(&change, &view, false).state else { panic!("it is rolling") };
+        stall_timeout
+    };
+    assert_eq!(timeout(TaskState::Running, |_| {}), NO_STALL_TIMEOUT);
+    assert!(timeout(TaskState::Running, |rotation| rotation.services[0].settled = 4) < NO_STALL_TIMEOUT);
+    assert_eq!(timeout(TaskState::Failed, |_| {}), DEFAULT_STALL_TIMEOUT);
+    let block = |rotation: &mut Rotation| {
+        rotation.message = wardroom_api::RotationMessage::SwarmBlocked { cause: "web is paused" }.to_string();
+    };
+    assert_eq!(timeout(TaskState::Running, block), DEFAULT_STALL_TIMEOUT);
+}

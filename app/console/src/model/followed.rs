@@ -144,7 +144,7 @@ impl FollowedChange {
             if verdict.text != self.progress_text {
                 self.progress_text.clone_from(&verdict.text);
                 self.progressed_at_ms = inputs.now_ms;
-            } else if matches!(self.verdict.state, State::Stalled(_)) {
+            } else if matches!(self.verdict.state, State::Stalled(_) | State::Deferred) {
                 // The change was already reported as stalled, and has not progressed since.
                 return;
             }
@@ -167,7 +167,7 @@ impl FollowedChange {
             State::UnderWay { .. } => None,
             State::Failed(_) => Some(Level::Bad),
             State::Done if !self.verdict.has_warning() => Some(Level::Good),
-            State::Done | State::Stalled(_) => Some(Level::Warn),
+            State::Done | State::Deferred | State::Stalled(_) => Some(Level::Warn),
         }
     }
 

@@ -118,7 +118,7 @@ fn a_failure_is_shown_on_the_page() {
     play.fail(CallError::Unavailable("no quorum".into()));
     play.shows("no quorum");
     play.keys("y");
-    play.succeed(Outcome::Accepted(0, Change::Service { id: "v-api".into() }));
+    play.succeed(Outcome::Accepted(0, Change::Service { id: "v-api".into(), earlier_update: None }));
     assert_eq!(*play.model.screen(), ScreenId::Service("v-api".into()));
     play.keys("y");
     assert!(play.model.overlay.is_none(), "the key pressed twice hides no progress");
@@ -189,7 +189,7 @@ fn marks_in_the_matrix_are_sent_as_one_change() {
     play.keys("y");
     assert!(matches!(&play.last_job().1.requests[..], [Request::Grants(changes)] if changes.len() == 2));
     assert_eq!(play.changes(), 1);
-    play.succeed(Outcome::Accepted(0, Change::Service { id: "v-api".into() }));
+    play.succeed(Outcome::Accepted(0, Change::Service { id: "v-api".into(), earlier_update: None }));
     assert!(play.model.staged.is_empty());
 }
 

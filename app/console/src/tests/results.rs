@@ -20,7 +20,10 @@ fn a_service_that_starts_late_is_no_longer_shown_as_late() {
     task.set_state(TaskState::Assigned);
     task.state_since_ms = NOW - 11_000;
 
-    let mut followed = FollowedChanges::new(vec![Outcome::Accepted(0, Change::Service { id: "v-api".into() })], NOW);
+    let mut followed = FollowedChanges::new(
+        vec![Outcome::Accepted(0, Change::Service { id: "v-api".into(), earlier_update: None })],
+        NOW,
+    );
     let (level, text) = refresh(&mut followed, &late, 0).unwrap();
     assert!(level == Level::Warn && text.contains("assigned on"), "{text}");
     assert_eq!(refresh(&mut followed, &late, 500), None, "the delay is reported once");
@@ -54,7 +57,7 @@ fn a_change_that_is_complete_does_not_end_the_wait_for_an_earlier_one() {
 fn a_change_reports_its_result_although_a_later_one_has_been_accepted() {
     let mut play = on(ScreenId::Secrets);
     let stalling = Change::Rotation { id: "unknown".into(), secret_id: String::new(), is_cancelled: false };
-    let later = Change::Service { id: "v-api".into() };
+    let later = Change::Service { id: "v-api".into(), earlier_update: None };
     for change in [stalling, later] {
         play.model.follow_change(FollowedChanges::new(vec![Outcome::Accepted(0, change)], play.model.now_ms));
     }

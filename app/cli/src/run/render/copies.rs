@@ -174,7 +174,7 @@ impl<'a> RenderedCopies<'a> {
             Observation::Done(())
         };
         // Call `observe` on each new view until it returns `Done`. There is no progress to show in the meantime.
-        self.live_view.until_stalled(self.min_index, observe, |()| {}).await.is_some()
+        self.live_view.until_stalled(self.min_index, observe).await.is_some()
     }
 
     /// Confirms the erasure of the outdated copies to the managers, provided that no file still contains an old value.

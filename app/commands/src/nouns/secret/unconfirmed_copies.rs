@@ -143,17 +143,14 @@ async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) 
     // Configs are not confidential, so their copies need no warning.
     removed.retain(|removal| !removal.secret.name.starts_with(CONFIG));
     let Some(index) = removed.iter().map(|removal| removal.index).max() else { return };
-    let detach = false;
-    if !session.waits(detach) {
+    if session.output.frontend.follows_changes() {
         return;
     }
 
     let kinds = [Kind::Cluster, Kind::FileRecord, Kind::Node, Kind::Task];
-    let hide_progress = |_: &usize| {};
     // Whether the erasures are confirmed or the wait times out, we go on with the last view.
     let (Ok(view) | Err(view)) =
-        wait::until_stalled(&session.client, &kinds, index, |view| observe_erasures(&removed, view), hide_progress)
-            .await;
+        wait::until_stalled(&session.client, &kinds, index, |view| observe_erasures(&removed, view)).await;
 
     for RemovedSecret { secret, .. } in removed {
         let name = &secret.name;

@@ -18,7 +18,8 @@ pub async fn replace_spec(
     session: &Session,
 ) -> Result<(), Report> {
     let mut plan = Plan::new(format!("Change {}", spec.name), "change it", &spec.name).with_kind(Kind::Service);
-    plan.grants = grant_edits(&session.service(&id).await?, &spec);
+    let service = session.service(&id).await?;
+    plan.grants = grant_edits(&service, &spec);
     let mut request = v1::UpdateServiceRequest {
         reference: id,
         spec: Some(spec),
@@ -27,7 +28,7 @@ pub async fn replace_spec(
     };
     if session.approve_request(Ask::Never, &mut request, plan).await? {
         let answer = session.call(request).await?;
-        session.output.accepted(answer.index, Change::Service { id: answer.id });
+        session.output.accepted(answer.index, Change::Service { id: answer.id, earlier_update: service.update_status });
     }
     Ok(())
 }
@@ -35,22 +36,23 @@ pub async fn replace_spec(
 /// Adds and removes grants (uses of a secret) for several services in one atomic request. Each change names its service
 /// by id.
 pub async fn update_grants(changes: Vec<v1::GrantChange>, session: &Session) -> Result<(), Report> {
-    let services: Vec<String> = changes.iter().map(|change| change.service.clone()).collect();
     let edits: usize = changes.iter().map(|change| change.add.len() + change.remove.len()).sum();
-    let title = format!("{} for {}", count(edits, "change"), count(services.len(), "service"));
+    let title = format!("{} for {}", count(edits, "change"), count(changes.len(), "service"));
     let mut plan = Plan::new(title, "apply the changes", "").with_kind(Kind::Service);
+    let mut followed = Vec::new();
     for change in &changes {
         let service = session.service(&change.service).await?;
         let mut spec = service.spec.clone().unwrap_or_default();
         spec.grants.retain(|grant| !change.remove.contains(&grant.secret_id));
         spec.grants.extend(change.add.iter().cloned());
         plan.grants.extend(grant_edits(&service, &spec));
+        followed.push(Change::Service { id: change.service.clone(), earlier_update: service.update_status });
     }
     let mut request = v1::UpdateGrantsRequest { changes, ..Default::default() };
     if session.approve_request(Ask::Never, &mut request, plan).await? {
         let index = session.call(request).await?.index;
-        for id in services {
-            session.output.accepted(index, Change::Service { id });
+        for change in followed {
+            session.output.accepted(index, change);
         }
     }
     Ok(())

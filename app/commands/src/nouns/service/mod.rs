@@ -35,7 +35,8 @@ use crate::arguments::choice;
 use crate::batch;
 use crate::command::{Command, command};
 use crate::connection::endpoint;
-use crate::follow::service::{ServiceChange, ServiceWatch};
+use crate::follow::change::Watch;
+use crate::follow::service::ServiceChange;
 use crate::inspect;
 use crate::nouns::service::image::ImageOptions;
 use crate::nouns::service::logs::ServiceLogs;
@@ -181,7 +182,7 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
     session.output.line_before_end(&response.id)?;
 
     let change = ServiceChange { service_id: response.id.clone(), index: response.index, before: None };
-    let outcome = update::wait_for_outcome(&change, &create.waiting, &mut ServiceWatch::default(), session).await;
+    let outcome = update::wait_for_outcome(&change, &create.waiting, &mut Watch::default(), session).await;
     update::print_result(json!({ "id": response.id, "name": name, "index": response.index }), outcome, session)
 }
 

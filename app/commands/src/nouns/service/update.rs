@@ -14,7 +14,9 @@ use wardroom_view::plan_text::GrantEdit;
 use super::image;
 use super::retry_on_conflict::update_with_retry;
 use crate::arguments::Waiting;
-use crate::follow::service::{ServiceChange, ServiceWatch};
+use crate::follow::Verbosity;
+use crate::follow::change::Watch;
+use crate::follow::service::ServiceChange;
 use crate::nouns::service::ReloadHook;
 use crate::nouns::service::image::ImageOptions;
 use crate::nouns::service::requests::scale::{parse_scale, with_replicas};
@@ -123,7 +125,7 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
 
     let Some(change) = accepted else { return Ok(()) };
     session.output.line_before_end(&update.reference)?;
-    let outcome = wait_for_outcome(&change, &update.waiting, &mut ServiceWatch::default(), session).await;
+    let outcome = wait_for_outcome(&change, &update.waiting, &mut Watch::default(), session).await;
     print_result(document(&change), outcome, session)
 }
 
@@ -183,7 +185,7 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
     }
     session.output.line_before_end(&rollback.reference)?;
     let change = ServiceChange { service_id: answer.id, index: answer.index, before: before.update_status };
-    let outcome = wait_for_outcome(&change, &rollback.waiting, &mut ServiceWatch::default(), session).await;
+    let outcome = wait_for_outcome(&change, &rollback.waiting, &mut Watch::default(), session).await;
     print_result(document(&change), outcome, session)
 }
 
@@ -209,7 +211,7 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
     session.output.flush()?;
 
     let waiting = Waiting { detach: scale.detach, quiet: false };
-    let mut watch = ServiceWatch::default();
+    let mut watch = Watch::default();
     let mut documents = Vec::new();
     for change in &scaled {
         let outcome = wait_for_outcome(change, &waiting, &mut watch, session).await;
@@ -252,16 +254,17 @@ fn scale_plan(service: &v1::Service, replicas: u32) -> Plan {
 pub async fn wait_for_outcome(
     change: &ServiceChange,
     waiting: &Waiting,
-    watch: &mut ServiceWatch,
+    watch: &mut Watch,
     session: &mut Session,
 ) -> Option<Result<(), Report>> {
-    session.output.accepted(change.index, Change::Service { id: change.service_id.clone() });
+    session.output.accepted(change.index, change.change());
+    let verbosity = Verbosity::quiet_if(waiting.quiet);
     if !session.waits(waiting.detach) {
         let command = format!("wardroom service ps {}", change.service_id);
-        follow::service::note_accepted(session, &command, waiting.quiet);
+        follow::service::note_accepted(session, &command, verbosity);
         return None;
     }
-    Some(follow::service::wait(change, watch, waiting.quiet, session).await)
+    Some(follow::service::wait(change, watch, verbosity, session).await)
 }
 
 fn document(change: &ServiceChange) -> Value {

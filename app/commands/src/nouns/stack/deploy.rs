@@ -235,8 +235,7 @@ impl Deployment<'_> {
             outcome = Some(wait::for_deployment(stack, completed, unchanged_service_ids, secrets, session).await);
         } else if !self.completed.is_empty() {
             let command = format!("wardroom stack ps {}", self.name);
-            let quiet = false;
-            follow::service::note_accepted(session, &command, quiet);
+            follow::service::note_accepted(session, &command, follow::Verbosity::Normal);
         }
 
         if session.output.is_json() {

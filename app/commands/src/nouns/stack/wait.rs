@@ -9,7 +9,9 @@ use wardroom_spec::compose::Stack;
 use wardroom_view::attention::placement_findings;
 
 use super::completed::{CompletedAction, CompletedStep};
-use crate::follow::service::{ServiceChange, ServiceWatch};
+use crate::follow::Verbosity;
+use crate::follow::change::Watch;
+use crate::follow::service::ServiceChange;
 use crate::output::Change;
 use crate::session::Session;
 use crate::verdict::State;
@@ -34,10 +36,12 @@ pub async fn for_deployment(
         batch::collect_error(&mut errors, rotation_result(verdict.state, &step.name))?;
     }
 
-    let mut watch = ServiceWatch::default();
-    let quiet = false;
+    let mut watch = Watch::default();
     for change in services_to_wait_for(completed, unchanged_service_ids) {
-        batch::collect_error(&mut errors, follow::service::wait(&change, &mut watch, quiet, session).await)?;
+        batch::collect_error(
+            &mut errors,
+            follow::service::wait(&change, &mut watch, Verbosity::Normal, session).await,
+        )?;
     }
     note_network_hosts(stack, session).await?;
     batch::combine_errors(errors)
@@ -87,7 +91,7 @@ fn rotation_result(state: State, secret_name: &str) -> Result<(), Report> {
         ))),
         // A stalled or paused rotation can still succeed, so it is reported as a timeout.
         State::Stalled(error) => Err(Report { exit: Exit::Timeout, ..error }),
-        State::UnderWay { .. } | State::Done => Ok(()),
+        State::UnderWay { .. } | State::Deferred | State::Done => Ok(()),
     }
 }
 

@@ -12,14 +12,13 @@ use wardroom_report::Report;
 use wardroom_spec::enum_names;
 use wardroom_view::format::size;
 
-use crate::follow;
+use crate::follow::{self, Verbosity};
 use crate::nouns::swarm;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
-use crate::output::{Table, natural_order};
+use crate::output::{KeyTarget, Table, natural_order};
 use crate::session::Session;
-use crate::verdict::keys::{KeyTarget, incomplete_error};
 use crate::{object, time};
 
 #[derive(Debug, Args)]
@@ -67,27 +66,25 @@ async fn rotate(dek: &SwarmDek, session: &mut Session) -> Result<(), Report> {
 
     let response = session.call(request).await?;
     let mut document = json!({ "order": response.order, "index": response.index });
-    session.output.accepted(response.index, Change::DiskKeys { order: response.order });
+    let change = Change::DiskKeys { order: response.order };
+    session.output.accepted(response.index, change.clone());
     if !session.waits(dek.detach) {
         let message = format!("DEK rotation {} has started and continues in the background.", response.order);
         return session.output.line_or_json(&message, &document);
     }
 
-    let target = KeyTarget { index: response.index, dek_order: response.order, ..KeyTarget::default() };
-    let quiet = false;
-    let progress = follow::keys::wait(target, quiet, session).await;
+    let target = KeyTarget { dek_order: response.order, ..KeyTarget::default() };
+    let (verdict, progress) = follow::keys::wait(&change, target, response.index, Verbosity::Normal, session).await?;
+    let result = verdict.into_result();
     if session.output.is_json() {
-        document["complete"] = progress.is_complete().into();
+        document["complete"] = result.is_ok().into();
         document["managers"] = progress.json();
         session.output.json(&document)?;
-    } else if progress.is_complete() {
+    } else if result.is_ok() {
         let managers = enum_names::count(progress.0.len(), "manager");
         session.output.line(&format!("Successfully rotated the DEK of {managers}."))?;
     }
-    if progress.is_complete() {
-        return Ok(());
-    }
-    Err(incomplete_error(&format!("DEK rotation {} is not finished", response.order), &progress))
+    result
 }
 
 const HEADINGS: &[&str] =

@@ -9,13 +9,14 @@ use wardroom_report::{Exit, Report};
 use zeroize::Zeroizing;
 
 use crate::connection::endpoint::ClusterEndpoint;
-use crate::follow;
+use crate::follow::Verbosity;
+use crate::follow::keys::LockChange;
 use crate::nouns::swarm;
 use crate::output::Ask;
 use crate::output::Change;
+use crate::output::KeyTarget;
 use crate::output::Plan;
 use crate::session::Session;
-use crate::verdict::keys::KeyTarget;
 
 #[derive(Debug, Default, Args)]
 pub struct SwarmUnlockKey {
@@ -76,7 +77,7 @@ async fn activate_shown_key(epoch: u32, arguments: &SwarmUnlockKey, session: &mu
     if !arguments.quiet {
         session.output.note("this is a new key; the managers require it from now on");
     }
-    activate_and_wait(epoch, arguments.detach, arguments.quiet, session).await
+    activate_and_wait(epoch, arguments, session).await
 }
 
 fn check_threshold(arguments: &SwarmUnlockKey) -> Result<(), Report> {
@@ -119,7 +120,7 @@ async fn rotate(arguments: &SwarmUnlockKey, session: &mut Session) -> Result<(),
     let answer = answer.map_err(|error| key_not_shown_error(error.into()))?;
     let printed_key = PrintedKey::new(&answer, arguments).map_err(key_not_shown_error)?;
     print_key(&answer, &printed_key, arguments, session).map_err(key_not_shown_error)?;
-    activate_and_wait(answer.epoch, arguments.detach, arguments.quiet, session).await
+    activate_and_wait(answer.epoch, arguments, session).await
 }
 
 /// Prints and flushes the key, so that it is visible before it is activated.
@@ -154,7 +155,7 @@ fn unlock_program(target: &ClusterEndpoint) -> &'static str {
 
 /// Prints the unlock key after autolock was turned on, and then tells the managers to start requiring it. Returns the
 /// keys that every manager should end up with, so that the caller can wait for them.
-pub async fn show_and_activate_new_key(session: &mut Session) -> Result<KeyTarget, Report> {
+pub async fn show_and_activate_new_key(session: &mut Session) -> Result<LockChange, Report> {
     let message = v1::GetUnlockKeyRequest::default();
     let answer = session.call(message).await.map_err(|error| key_not_shown_error(error.into()))?;
     let key = answer.key.as_ref().ok_or_else(|| key_not_shown_error(no_key_error()))?;
@@ -207,23 +208,23 @@ fn document(answer: &v1::GetUnlockKeyResponse, printed_key: &PrintedKey<'_>) -> 
 /// Activates the unlock key of this epoch after it was printed. Returns the key state that every manager must reach.
 ///
 /// Managers do not require a new key before it is activated, so a key that was never shown cannot lock anyone out.
-pub async fn activate(epoch: u32, session: &Session) -> Result<KeyTarget, Report> {
+pub async fn activate(epoch: u32, session: &Session) -> Result<LockChange, Report> {
     let message = v1::KeepUnlockKeyRequest { epoch };
     let response = session.call(message).await.map_err(|error| {
         let report = Report::from(error).with_context("the printed unlock key is not active yet");
         report.hint("run `wardroom swarm unlock-key` to show and activate the new key")
     })?;
-    Ok(KeyTarget { index: response.index, dek_order: response.order, unlock_key_epoch: epoch, locks: Some(true) })
+    let target = KeyTarget { dek_order: response.order, unlock_key_epoch: epoch, locks: Some(true) };
+    Ok(LockChange { index: response.index, target })
 }
 
-/// Tells the managers to start requiring the unlock key of this epoch. Unless `detach` is set, waits until all do.
-pub async fn activate_and_wait(epoch: u32, detach: bool, quiet: bool, session: &mut Session) -> Result<(), Report> {
-    let target = activate(epoch, session).await?;
-    if detach {
+/// Tells the managers to start requiring the unlock key of this epoch. Unless detached, waits until all do.
+async fn activate_and_wait(epoch: u32, arguments: &SwarmUnlockKey, session: &Session) -> Result<(), Report> {
+    let change = activate(epoch, session).await?;
+    if arguments.detach {
         return Ok(());
     }
-    let progress = follow::keys::wait(target, quiet, session).await;
-    follow::keys::check("the unlock key is active", &progress, session)
+    change.wait(Verbosity::quiet_if(arguments.quiet), session).await
 }
 
 /// Rewords an error that kept a new unlock key from being read or printed. The message explains that the key isn't

@@ -12,14 +12,15 @@ use wardroom_report::Report;
 use wardroom_spec::duration;
 
 use super::unlock_key;
-use crate::follow;
+use crate::follow::Verbosity;
+use crate::follow::keys::LockChange;
 use crate::nouns::swarm;
 use crate::nouns::swarm::requests::update_request;
 use crate::output::Ask;
 use crate::output::Change;
+use crate::output::KeyTarget;
 use crate::output::Plan;
 use crate::session::Session;
-use crate::verdict::keys::KeyTarget;
 
 #[derive(Debug, Default, Args)]
 #[expect(clippy::struct_excessive_bools, reason = "each is a flag of its own")]
@@ -89,7 +90,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
     if session.output.frontend.follows_changes() {
         return Ok(());
     }
-    let awaited_keys = match autolock_change {
+    let change = match autolock_change {
         None => return Ok(()),
         // JSON output does not contain the key, so the key is not activated yet.
         Some(AutolockChange::On) if session.output.is_json() => {
@@ -97,15 +98,14 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
             return Ok(());
         }
         Some(AutolockChange::On) => unlock_key::show_and_activate_new_key(session).await?,
-        Some(AutolockChange::Off) => KeyTarget { index: answer.index, locks: Some(false), ..KeyTarget::default() },
+        Some(AutolockChange::Off) => {
+            LockChange { index: answer.index, target: KeyTarget { locks: Some(false), ..KeyTarget::default() } }
+        }
     };
     if update.detach {
         return Ok(());
     }
-    // Waits until every manager has applied the change to its disk.
-    let quiet = false;
-    let progress = follow::keys::wait(awaited_keys, quiet, session).await;
-    follow::keys::check("the setting was changed", &progress, session)
+    change.wait(Verbosity::Normal, session).await
 }
 
 /// Whether autolock is turned on or off.

@@ -301,11 +301,11 @@ fn progress_screen(model: &Model, change: &Change) -> Option<ScreenId> {
         Change::Rotation { secret_id, .. } | Change::Erasure { secret_id, .. } => ScreenId::Secret(secret_id.clone()),
         // Stay on a screen that shows grants, because the user may want to change more of them.
         Change::Service { .. } if shows_grants => return None,
-        Change::Service { id } if model.cluster.services.contains_key(id) => ScreenId::Service(id.clone()),
+        Change::Service { id, .. } if model.cluster.services.contains_key(id) => ScreenId::Service(id.clone()),
         // The view does not contain the new service yet.
         Change::Service { .. } => ScreenId::Services,
         Change::Node { id } => ScreenId::Node(id.clone()),
         Change::Leader { .. } => ScreenId::Raft,
-        Change::Root | Change::UnlockKey | Change::DiskKeys { .. } => ScreenId::Keys,
+        Change::Root | Change::UnlockKey | Change::Lock(_) | Change::DiskKeys { .. } => ScreenId::Keys,
     })
 }
