@@ -201,8 +201,7 @@ impl Assignments {
     fn apply_values(&mut self, changes: &BTreeMap<VersionId, Option<Value>>) {
         for (version, value) in changes {
             if value.is_some() {
-                let was_used = false;
-                self.values.insert(version.clone(), was_used);
+                self.values.insert(version.clone(), false);
             }
         }
 

@@ -323,7 +323,7 @@ impl Ledger {
             return None;
         }
         let batch = self.take_pending();
-        if batch.is_empty() { None } else { Some((batch, ReportKind::Plain)) }
+        (!batch.is_empty()).then_some((batch, ReportKind::Plain))
     }
 
     /// Builds the inventory, a single report with all tasks and files of this worker, and removes its items from the

@@ -175,8 +175,7 @@ impl DeliveredFile {
         trials.push(trial(Ability::Host, sandbox::check_host_sees(&self.job.secrets_dir, service_paths.as_deref())));
 
         let processes = Processes::new(program.clone());
-        let own_user = "";
-        let as_own_user = self.read_in_process(&processes, &program, own_user).await;
+        let as_own_user = self.read_in_process(&processes, &program, "").await;
         let has_read = as_own_user.is_ok();
         trials.push(trial(Ability::Process, as_own_user));
         if has_read {

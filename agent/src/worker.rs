@@ -108,8 +108,7 @@ impl Worker {
     fn resend_assignments_using(&mut self, versions: &[VersionId]) {
         for assignment in self.assignments.tasks_with(versions).cloned().collect::<Vec<_>>() {
             // The task exists already, and this flag matters only for a new one.
-            let was_started = false;
-            self.start_or_update(assignment, was_started);
+            self.start_or_update(assignment, false);
         }
     }
 
@@ -137,7 +136,7 @@ impl Worker {
         // The task may have been unassigned a moment ago, and its earlier instance may still be erasing its files.
         let previous_instance = self.ending.remove(&id);
         let ended_with_earlier_run = was_started && previous_instance.is_none();
-        let end_reason = if ended_with_earlier_run { Some(self.take_restart_reason(&id)) } else { None };
+        let end_reason = ended_with_earlier_run.then(|| self.take_restart_reason(&id));
         let other_tasks = self.tasks.iter().chain(&self.ending);
         let predecessors = other_tasks.filter_map(|(id, task)| task.as_predecessor(id, &assignment)).collect();
 

@@ -307,13 +307,12 @@ fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<Opene
         check_terminal()?;
     }
     let output = standard_output(arguments);
-    let shared_dir = if demo.sharing.share { Some(share::SharedDir::create()?) } else { None };
+    let shared_dir = demo.sharing.share.then(share::SharedDir::create).transpose()?;
     let notice = match &shared_dir {
         Some(shared_dir) => shared_dir.instructions(),
         None => Vec::new(),
     };
-    let saved_context = None;
-    let options = TuiOptions { lesson, notice, ..console_options(arguments, saved_context)? };
+    let options = TuiOptions { lesson, notice, ..console_options(arguments, None)? };
 
     let console_exit = own_cluster::run_demo(demo, shared_dir.as_ref(), &output, |client, hosts_cluster| {
         run_console(client, TuiOptions { hosts_cluster, ..options })
@@ -368,10 +367,7 @@ fn context_names() -> Vec<String> {
 fn operator_identity(target: &ClusterEndpoint) -> Option<OperatorIdentity> {
     let (id, role) = target.operator()?;
     // A node's certificate does not identify an operator, and the managers will refuse the session.
-    if role.is_node() {
-        return None;
-    }
-    Some(OperatorIdentity { id, role: role.label() })
+    (!role.is_node()).then(|| OperatorIdentity { id, role: role.label() })
 }
 
 async fn run_console(client: Client, options: TuiOptions) -> Result<ConsoleExit, Report> {

@@ -43,8 +43,7 @@ pub fn run_own_cluster<F: Future<Output = ConsoleResult>>(console: impl FnOnce(C
             two_thread_runtime()?.block_on(run_with_console(cluster_dir, options, samples, shared_dir, console))
         }
         OpenOutcome::Running { socket, .. } => {
-            let hosts_cluster = false;
-            two_thread_runtime()?.block_on(async { console(Client::unix(socket), hosts_cluster).await })
+            two_thread_runtime()?.block_on(async { console(Client::unix(socket), false).await })
         }
     }
 }
@@ -69,11 +68,9 @@ pub fn run_demo<F: Future<Output = ConsoleResult>>(
 
     // `first_change` is the command that creates the initial state, which an existing cluster has already committed.
     let is_new_cluster = cluster_dir.first_change.is_some();
-    let samples = if is_new_cluster && !demo.empty {
-        Some(samples::create_files(&cluster_dir).map_err(|error| cannot_write(&dir, &error))?)
-    } else {
-        None
-    };
+    let samples = (is_new_cluster && !demo.empty)
+        .then(|| samples::create_files(&cluster_dir).map_err(|error| cannot_write(&dir, &error)))
+        .transpose()?;
     let options = DemoOptions { seed: demo.seed, has_faults: true };
     if demo.headless {
         two_thread_runtime()?.block_on(run_headless(cluster_dir, options, samples, shared_dir, output))?;
@@ -86,7 +83,7 @@ pub fn run_demo<F: Future<Output = ConsoleResult>>(
     drop(temp_dir);
     // Print the closing message only after a normal quit. After a signal such as SIGHUP, the terminal may be gone.
     if console_exit == wardroom_console::Exit::Quit {
-        let remaining_dir = if demo.dir.is_some() || demo.keep { Some(dir.as_path()) } else { None };
+        let remaining_dir = (demo.dir.is_some() || demo.keep).then_some(dir.as_path());
         output.text(&final_message(remaining_dir))?;
     }
     Ok(console_exit)
@@ -103,8 +100,7 @@ fn open_demo_dir(
         let mut temp_dir = TempClusterDir::create(demo.keep)?;
         // The lock is missing only if another process has locked the new directory first.
         let Some(lock) = temp_dir.take_lock() else {
-            let unknown_pid = 0;
-            return Err(already_running(temp_dir.path(), unknown_pid, &temp_dir.path().join(SOCKET)));
+            return Err(already_running(temp_dir.path(), 0, &temp_dir.path().join(SOCKET)));
         };
         let cluster_dir = cluster_dir::open_with_lock(temp_dir.path(), lock, new_cluster, random)?;
         return Ok((cluster_dir, Some(temp_dir)));
@@ -174,8 +170,7 @@ async fn run_with_console<F: Future<Output = ConsoleResult>>(
         Ok::<EmbeddedCluster, Report>(cluster)
     });
 
-    let hosts_cluster = true;
-    let console = console(client, hosts_cluster);
+    let console = console(client, true);
     tokio::pin!(console);
     tokio::select! {
         biased;

@@ -259,7 +259,7 @@ pub(crate) struct ObjectWatch {
 
 impl ObjectWatch {
     pub(crate) fn new(client: &Client, kind: v1::Kind) -> Self {
-        Self { feed: WatchFeed::new(client.clone(), &[kind], false), received: Vec::new() }
+        Self { feed: WatchFeed::new(client.clone(), &[kind]), received: Vec::new() }
     }
 
     /// Waits until `wanted` has returned this number of different ids. Fails if no further one appears for a long

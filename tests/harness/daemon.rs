@@ -197,7 +197,7 @@ impl Daemon {
     /// The command's JSON output, or `None` if the command is refused.
     pub fn ask(&self, arguments: &[&str]) -> Option<Value> {
         let output = self.run(&[arguments, &["--format", "json"]].concat());
-        if output.code == 0 { Some(serde_json::from_str(&output.out).unwrap()) } else { None }
+        (output.code == 0).then(|| serde_json::from_str(&output.out).unwrap())
     }
 
     /// Sends SIGKILL, so that the daemon ends as in a power failure.

@@ -53,8 +53,7 @@ const APPLETS: [&str; 26] = [
 /// Returns the image's name if an engine and a static busybox are available. Otherwise prints that the test is skipped,
 /// or fails if `WARDROOM_TEST_REQUIRE` contains `docker`.
 pub fn image_or_skip(test: &str) -> Option<&'static str> {
-    static REMOVER: LazyLock<Option<Child>> =
-        LazyLock::new(|| if busybox_image(&IMAGE, |_| {}) { Some(start_remover()) } else { None });
+    static REMOVER: LazyLock<Option<Child>> = LazyLock::new(|| busybox_image(&IMAGE, |_| {}).then(start_remover));
     if has_local_engine() && REMOVER.is_some() {
         return Some(&IMAGE);
     }

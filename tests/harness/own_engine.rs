@@ -44,7 +44,7 @@ impl OwnEngine {
                 let log = std::fs::read_to_string(self.dir.join("log")).unwrap();
                 return Some(Err(log.trim().lines().last().unwrap_or("dockerd ended").to_owned()));
             }
-            if self.ask(&["version"]).is_ok() { Some(Ok(())) } else { None }
+            self.ask(&["version"]).is_ok().then_some(Ok(()))
         })
     }
 

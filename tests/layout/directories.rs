@@ -122,7 +122,7 @@ fn owning_part(name: &str, root: &ProductFile, parts: &BTreeSet<String>) -> Opti
     let keywords = ["struct", "enum", "trait", "fn"];
     let mut definitions = keywords.iter().flat_map(|keyword| root.code.split(keyword).skip(1));
     let is_defined = definitions.any(|definition| leading_name(definition) == name);
-    if is_defined && !name.is_empty() { Some(CRATE_ROOT.to_owned()) } else { None }
+    (is_defined && !name.is_empty()).then(|| CRATE_ROOT.to_owned())
 }
 
 fn imports(files: &[&ProductFile]) -> Imports {

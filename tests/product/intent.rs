@@ -182,7 +182,7 @@ impl Intent {
         let secret = self.view.secrets.get(&grant.secret_id)?;
         let number = if grant.pinned == 0 { secret.current } else { grant.pinned };
         let version = secret.version(number)?;
-        if is_stored(version) { Some(version) } else { None }
+        is_stored(version).then_some(version)
     }
 
     /// The target whose value the template of this grant inserts.
@@ -321,7 +321,7 @@ fn block_on_request<T>(request: impl Future<Output = Option<T>>) -> Option<T> {
 
 fn snapshot(lab: &Lab) -> Option<ClusterView> {
     let first_message = async {
-        let mut feed = WatchFeed::new(Client::unix(lab.disks.join("n1/socket")), KINDS, false);
+        let mut feed = WatchFeed::new(Client::unix(lab.disks.join("n1/socket")), KINDS);
         loop {
             match feed.next_event().await {
                 FeedEvent::Connected => {}

@@ -185,10 +185,7 @@ fn read_program(process: &Path, machines: &Machines) -> Option<Program> {
     // The program runs in the directory of its task, which has another path inside a container.
     let directory = inode(&process.join("cwd"))?;
     let (id, task) = machines.tasks.iter().find(|(_, task)| inode(&task.path) == Some(directory))?;
-    if !is_running(pid) {
-        return None;
-    }
-    Some(Program { pid, task: id.clone(), machine: task.machine, contents })
+    is_running(pid).then(|| Program { pid, task: id.clone(), machine: task.machine, contents })
 }
 
 /// Whether this process is still a `$PROGRAM`.

@@ -233,5 +233,5 @@ impl Sketch {
 /// Picks one of the choices. If there is none, it draws no random number.
 pub(crate) fn pick<T: Clone>(dice: &Dice, choices: impl IntoIterator<Item = T>) -> Option<T> {
     let choices: Vec<T> = choices.into_iter().collect();
-    if choices.is_empty() { None } else { Some(dice.pick(&choices).clone()) }
+    (!choices.is_empty()).then(|| dice.pick(&choices).clone())
 }

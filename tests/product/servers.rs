@@ -95,16 +95,13 @@ impl Servers {
         let was_down = self.is_database_down();
         let answer = Session::open(&self.socket(), &self.logins.borrow().get(marker)?.url);
         let answer = answer.and_then(|mut session| session.write_row());
-        if was_down || self.is_database_down() { None } else { Some(answer.map_err(|error| error.to_string())) }
+        (!was_down && !self.is_database_down()).then(|| answer.map_err(|error| error.to_string()))
     }
 
     /// Writes a row in the session of a login. `None` if it has no session, or the database is down.
     pub(crate) fn use_session(&self, marker: &str) -> Option<Result<(), String>> {
         let answer = self.logins.borrow_mut().get_mut(marker)?.session.as_mut()?.write_row();
-        if self.is_database_down() {
-            return None;
-        }
-        Some(answer.map_err(|error| format!("its session ends: {error}")))
+        (!self.is_database_down()).then(|| answer.map_err(|error| format!("its session ends: {error}")))
     }
 
     /// How a value can still be used, if it can.

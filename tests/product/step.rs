@@ -196,7 +196,7 @@ impl Step {
     }
 
     pub(crate) fn plan_line(&self) -> Option<String> {
-        if self.has_plan { Some(self.line_with(" --plan")) } else { None }
+        self.has_plan.then(|| self.line_with(" --plan"))
     }
 
     fn line_with(&self, flag: &str) -> String {

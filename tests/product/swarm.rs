@@ -76,7 +76,7 @@ impl Swarm {
         let mut answer = String::new();
         stream.read_to_string(&mut answer).unwrap();
         let (head, body) = answer.split_once("\r\n\r\n").unwrap();
-        if head.starts_with("HTTP/1.0 200") { Some(body.to_owned()) } else { None }
+        head.starts_with("HTTP/1.0 200").then(|| body.to_owned())
     }
 }
 

@@ -100,7 +100,7 @@ impl World {
     /// The spec of the service that syncs the Docker Swarm, if it runs and nothing prevents it from syncing.
     pub(crate) fn syncing(&self) -> Option<&ServiceSpec> {
         let sync = self.running().find(|running| running.spec.name == SYNC && self.must_be_exact(running.service))?;
-        if self.machines.works("n1") { Some(sync.spec) } else { None }
+        self.machines.works("n1").then_some(sync.spec)
     }
 
     /// Whether no machine has a fault, and the service is neither stuck nor being changed.

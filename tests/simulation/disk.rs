@@ -55,14 +55,14 @@ impl SimDisk {
     /// With [`PlantedBug::LyingDisk`], the disk reports the newest write of each file as durable but loses it in a
     /// crash. The remaining data is consistent, so only a comparison with the acknowledged writes can detect the loss.
     pub(crate) fn new(bug: PlantedBug) -> Self {
-        let held = if bug == PlantedBug::LyingDisk { Some(Mutex::default()) } else { None };
+        let held = (bug == PlantedBug::LyingDisk).then(Mutex::default);
         let forgets_names = bug == PlantedBug::UnsyncedNames;
         Self { memory: MemDisk::new(), faults: Arc::new(DiskFaults { forgets_names, held, ..DiskFaults::default() }) }
     }
 
     /// Limits the disk's capacity to what its files use now, or with `false` removes the limit.
     pub(crate) fn set_full(&self, full: bool) -> io::Result<()> {
-        let capacity = if full { Some(self.used_bytes()?) } else { None };
+        let capacity = full.then(|| self.used_bytes()).transpose()?;
         self.memory.set_capacity(capacity);
         Ok(())
     }

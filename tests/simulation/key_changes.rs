@@ -88,5 +88,5 @@ pub(crate) fn unsettled(state: &State) -> Option<String> {
         return Some(format!("DEK order {} is owed by {:?}", order.number, state.pending_managers(order.number)));
     }
     let behind = state.managers_on_earlier_unlock_key();
-    if behind.is_empty() { None } else { Some(format!("{behind:?} open with an earlier unlock key")) }
+    (!behind.is_empty()).then(|| format!("{behind:?} open with an earlier unlock key"))
 }

@@ -73,7 +73,7 @@ async fn revoke_on(worker: usize, process_name: &str, client: &Client, dice: &Di
     let secret = world.history.borrow().calls.iter().find_map(|call| {
         let value = call.request.value()?;
         let answer = call.answer()?;
-        if files.contains(value.as_bytes()) { Some(answer.id.clone()) } else { None }
+        files.contains(value.as_bytes()).then(|| answer.id.clone())
     });
     if let Some(secret) = secret {
         send(process_name, ClientRequest::RevokeSecret { secret }, client, dice, world).await;

@@ -284,7 +284,7 @@ impl Run {
     /// Records findings. Returns `None` if there are any, which ends the run.
     pub(crate) fn record_findings(&mut self, findings: Findings) -> Option<()> {
         self.findings.extend(findings);
-        if self.findings.is_empty() { Some(()) } else { None }
+        self.findings.is_empty().then_some(())
     }
 
     pub(crate) fn add_finding(&mut self, finding: String) {

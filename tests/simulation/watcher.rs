@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use wardroom_api::v1::{self, Kind, VersionState};
-use wardroom_api::{Client, ClusterView, FeedEvent, Grouped, WatchFeed};
+use wardroom_api::{Client, ClusterView, FeedEvent, Grouped, VersionScope, WatchFeed};
 use wardroom_view::copies::Copies;
 
 use crate::planted_bugs::PlantedBug;
@@ -21,7 +21,7 @@ struct Listed {
 
 /// Runs until the host crashes.
 pub(crate) async fn run(client: Client, world: Rc<World>) {
-    let mut feed = WatchFeed::new(client, &[Kind::Secret, Kind::FileRecord], false);
+    let mut feed = WatchFeed::new(client, &[Kind::Secret, Kind::FileRecord]);
     let mut view = ClusterView::default();
     let mut listed = BTreeMap::new();
     loop {
@@ -60,6 +60,6 @@ impl Listed {
             None => None,
         };
         matches!(state, None | Some(VersionState::Revoked | VersionState::Destroyed))
-            && Copies::find(view, &self.secret_id, self.number).is_empty()
+            && Copies::find(view, &self.secret_id, VersionScope::One(self.number)).is_empty()
     }
 }

@@ -118,7 +118,7 @@ fn new_value(dice: &Dice, world: &World) -> String {
 
 /// Picks one of the choices. If there is none, it draws no random number.
 fn pick(dice: &Dice, choices: &[&str]) -> Option<String> {
-    if choices.is_empty() { None } else { Some((*dice.pick(choices)).to_owned()) }
+    (!choices.is_empty()).then(|| (*dice.pick(choices)).to_owned())
 }
 
 /// Lists all secrets, and records the answer.

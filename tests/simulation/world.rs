@@ -85,10 +85,7 @@ impl RunningManager {
     /// The leadership and the status, if one of them has changed since the last call.
     pub(crate) fn changes(&mut self) -> Option<(Leadership, ManagerStatus)> {
         let is_new = self.leadership.has_changed().unwrap_or(false) || self.status.has_changed().unwrap_or(false);
-        if !is_new {
-            return None;
-        }
-        Some((self.leadership.borrow_and_update().clone(), self.status.borrow_and_update().clone()))
+        is_new.then(|| (self.leadership.borrow_and_update().clone(), self.status.borrow_and_update().clone()))
     }
 
     /// The reason why the manager has stopped, if it has failed.

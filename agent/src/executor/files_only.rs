@@ -135,7 +135,7 @@ impl FilesTask {
     /// service names no such unit, or the unit uses the files of another task.
     fn unit_that_copies_files(&self) -> Option<&str> {
         let unit = restarted_unit(&self.job)?;
-        if self.is_current() { Some(unit) } else { None }
+        self.is_current().then_some(unit)
     }
 
     /// Stops using the service's stable path for this task. If the path pointed to this task and now moves on to

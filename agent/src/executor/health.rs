@@ -88,7 +88,7 @@ impl Checks {
             let has_become_healthy = !self.was_healthy || self.consecutive_failures > 0;
             self.was_healthy = true;
             self.consecutive_failures = 0;
-            return if has_become_healthy { Some(WorkloadEvent::Healthy) } else { None };
+            return has_become_healthy.then_some(WorkloadEvent::Healthy);
         };
 
         let is_still_starting = !self.was_healthy && started_at < self.start_period_end;

@@ -189,8 +189,7 @@ fn read_inotify(inotify: &OwnedFd, tracker: &Tracker) -> Result<QueueState, Errn
             Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => tracker.record_lost_events(),
             Ok(event) if event.events().intersects(ReadFlags::ACCESS | ReadFlags::CLOSE_NOWRITE) => {
                 // Inotify does not say which process has caused an event.
-                let unknown_reader = None;
-                let is_new = tracker.record_opening(FileId::Watch(event.wd()), Opener::Unsure, unknown_reader);
+                let is_new = tracker.record_opening(FileId::Watch(event.wd()), Opener::Unsure, None);
                 if !is_new {
                     state = QueueState::Repeating;
                 }

@@ -84,7 +84,7 @@ impl TargetReads {
         self.is_read = false;
         let previous = std::mem::replace(&mut self.current, version);
         let was_partly_read = self.outdated_process.take().is_some();
-        if was_partly_read { Some(previous) } else { None }
+        was_partly_read.then_some(previous)
     }
 
     pub(super) fn current(&self) -> &Version {

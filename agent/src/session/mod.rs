@@ -178,7 +178,7 @@ impl Instructions {
 /// Returns the manager's message, if `status` means that this node was removed from the cluster.
 pub fn removal_message(status: &tonic::Status) -> Option<String> {
     let is_removal = CallError::from(status.clone()).cause() == Some(Cause::NodeRemoved);
-    if is_removal { Some(status.message().to_owned()) } else { None }
+    is_removal.then(|| status.message().to_owned())
 }
 
 /// A session that the leader has accepted, with its streams.

@@ -60,7 +60,7 @@ fn add_change(update: &mut Update, change: WireChange, decryptor: &mut TransitDe
                 bytes: decrypted.value,
                 digest_key: decrypted.digest_key,
                 driver: Driver::from_name(&secret.template_driver),
-                lease: if secret.lease_ms > 0 { Some(Duration::from_millis(secret.lease_ms)) } else { None },
+                lease: (secret.lease_ms > 0).then(|| Duration::from_millis(secret.lease_ms)),
             };
             update.values.insert(VersionId::new(secret.version_id), Some(value));
         }
@@ -96,7 +96,7 @@ fn to_assigned_task(task: v1::TaskAssignment) -> AssignedTask {
         Ordering::Equal => Desired::Running,
         Ordering::Greater => Desired::Stopped,
     };
-    let credentials = if task.registry_credentials.is_empty() { None } else { Some(credentials_id(&task.id)) };
+    let credentials = (!task.registry_credentials.is_empty()).then(|| credentials_id(&task.id));
     AssignedTask {
         id: TaskId::new(task.id),
         name: task.name,
@@ -125,7 +125,7 @@ fn to_file_key(file: v1::ReplacedFile) -> FileKey {
 const CONFIG_PREFIX: &str = "config/";
 
 fn to_assigned_file(file: v1::SecretFile) -> AssignedFile {
-    let signal = if file.on_change() == v1::OnChange::Signal { Some(file.signal) } else { None };
+    let signal = (file.on_change() == v1::OnChange::Signal).then_some(file.signal);
     AssignedFile {
         target: file.target,
         secret: SecretId::new(file.secret_id),

@@ -362,7 +362,7 @@ impl FileKeeper {
             }
 
             let retry_delay = self.context.shared.timings.erase_retry;
-            let retry_at = if has_files { Some(Instant::now() + retry_delay) } else { None };
+            let retry_at = has_files.then(|| Instant::now() + retry_delay);
             tokio::select! {
                 biased;
                 change = self.orders.changed() => {

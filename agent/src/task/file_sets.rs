@@ -349,11 +349,11 @@ impl FileSets {
         let is_unmodified = self.files.check_visible(&self.task, target, stored.state).is_ok();
         let has_same_bytes = content.digest(content.bytes()) == stored.digest;
         let has_same_inputs = stored.inputs.iter().map(AssignedFile::key).eq(inputs.iter().map(AssignedFile::key));
-        if is_unmodified && has_same_bytes && has_same_inputs {
-            Some(StoredFile { file: file.clone(), inputs, ..stored.clone() })
-        } else {
-            None
-        }
+        (is_unmodified && has_same_bytes && has_same_inputs).then(|| StoredFile {
+            file: file.clone(),
+            inputs,
+            ..stored.clone()
+        })
     }
 
     /// Writes the planned files as a new set, makes that set visible, and returns its name. Fills in `stored` for each

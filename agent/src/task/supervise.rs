@@ -146,7 +146,7 @@ impl<'a> Supervisor<'a> {
             };
             let is_up_to_date = self.apply_assignment(&assignment, attempt).await;
 
-            let retry_at = if is_up_to_date { None } else { Some(Instant::now() + backoff.next_pause()) };
+            let retry_at = (!is_up_to_date).then(|| Instant::now() + backoff.next_pause());
             let record_is_outdated = async {
                 self.context.reads.wait_for_new_reader().await;
                 sleep(RECORD_UPDATE_DELAY).await;

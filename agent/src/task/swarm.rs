@@ -72,7 +72,7 @@ impl<'a> SwarmTask<'a> {
             PublishOutcome::Failed(error) => Some(error.to_string()),
         };
         self.files.send_remaining_receipts();
-        let retry_at = if publish_error.is_some() { Some(Instant::now() + RETRY_DELAY) } else { None };
+        let retry_at = publish_error.is_some().then(|| Instant::now() + RETRY_DELAY);
 
         // After a failure, sync no files. The sync still runs, because it may have to remove revoked values.
         let contents = match self.files.sets().contents(&assignment.files, &self.context.shared) {

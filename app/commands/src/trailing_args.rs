@@ -10,7 +10,7 @@ pub fn plan_option(args: &[String]) -> Option<&str> {
     let last = args.last()?;
     // The option may have a value, as in kubectl's `--dry-run=client`.
     let name = last.split('=').next()?;
-    if ["--plan", "--dry-run"].contains(&name) { Some(last) } else { None }
+    ["--plan", "--dry-run"].contains(&name).then_some(last)
 }
 
 /// Returns a warning if one of wardroom's options directly follows the image, as in `service create web --secret db`.

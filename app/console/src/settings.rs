@@ -142,8 +142,7 @@ impl SettingsParser<'_> {
         let theme = match item {
             None => Background::Auto,
             Some(item) => {
-                let ignore_case = true;
-                let theme = item.as_str().and_then(|name| Background::from_str(name, ignore_case).ok());
+                let theme = item.as_str().and_then(|name| Background::from_str(name, true).ok());
                 theme.ok_or_else(|| self.error_at(item.span(), "theme must be \"auto\", \"dark\" or \"light\""))?
             }
         };

@@ -187,7 +187,6 @@ pub mod symbol {
     pub const FOCUS: char = '▌';
     pub const BRANCH: &str = "├─ ";
     pub const LAST_BRANCH: &str = "╰─ ";
-    pub const STEM: &str = "│  ";
     pub const INTO: &str = "›";
     pub const ASCENDING: &str = "↑";
     pub const DESCENDING: &str = "↓";

@@ -191,10 +191,7 @@ impl DirectoryHooks {
     async fn with_source_timeout<T>(&self, call: impl Future<Output = Result<T, SourceError>>) -> io::Result<T> {
         match tokio::time::timeout(self.timeout, call).await {
             Ok(result) => Ok(result?),
-            Err(_elapsed) => {
-                let message_suffix = "";
-                Err(self.timeout_error(message_suffix))
-            }
+            Err(_elapsed) => Err(self.timeout_error("")),
         }
     }
 
@@ -317,7 +314,7 @@ async fn post_webhook(alert: AlertRequest<'_>) -> Result<(), AlertError> {
         None => None,
     };
     let address = webhook_setting_as_text(alert.address.expose())?;
-    let extra_roots = if alert.ca_pem.is_empty() { None } else { Some(alert.ca_pem) };
+    let extra_roots = (!alert.ca_pem.is_empty()).then_some(alert.ca_pem);
     let webhook = Webhook::new(address, key, extra_roots).map_err(io::Error::from)?;
 
     let result = webhook.send(alert.id, alert.body).await;

@@ -89,10 +89,7 @@ fn decode_percent_escapes(text: &[u8]) -> Vec<u8> {
 /// Parses the two hex digits that follow a `%`. Returns the byte that they encode, and the remaining text.
 fn parse_percent_escape(text: &[u8]) -> Option<(u8, &[u8])> {
     let (digits, remaining) = text.split_first_chunk::<2>()?;
-    if !digits.iter().all(u8::is_ascii_hexdigit) {
-        return None;
-    }
-    Some((decode_hex_pair(*digits), remaining))
+    digits.iter().all(u8::is_ascii_hexdigit).then(|| (decode_hex_pair(*digits), remaining))
 }
 
 fn is_backslash_escape(after_backslash: &[u8]) -> bool {

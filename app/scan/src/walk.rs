@@ -224,8 +224,7 @@ impl<'a> Search<'a> {
     /// Searches everything that `reader` provides, and unpacks gzip and tar data. Fails for other archive formats.
     pub fn search_input(&mut self, location: &str, reader: &mut dyn Read) -> io::Result<()> {
         let budget = ExpansionBudget::new();
-        let depth = 0;
-        self.search_stream(location, &mut budget.wrap_input(reader), depth, &budget)
+        self.search_stream(location, &mut budget.wrap_input(reader), 0, &budget)
     }
 
     /// Detects the format of a stream from its first bytes, and searches it. `depth` is the number of archives around

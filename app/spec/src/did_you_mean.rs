@@ -25,7 +25,7 @@ pub fn suggest<'a>(typed: &str, names: impl Iterator<Item = &'a str>) -> Option<
         let lowercase_name = name.to_lowercase();
         let distance = strsim::osa_distance(&typed, &lowercase_name);
         let is_prefix = typed.len() >= 3 && lowercase_name.starts_with(&typed);
-        if distance <= max_distance || is_prefix { Some((distance, name)) } else { None }
+        (distance <= max_distance || is_prefix).then_some((distance, name))
     });
     let (_, closest_name) = candidates.min()?;
     Some(closest_name)
@@ -113,7 +113,7 @@ fn similarity_rank(typed: &str, name: &str) -> Option<usize> {
     // opposite of what that name does, so the name must not be suggested.
     let is_reversed = typed_words.iter().any(|word| NEGATIONS.contains(word) || *word == REMOVE);
     let is_extended = !is_reversed && name_words.iter().all(|word| typed_words.contains(word));
-    if is_shortened || is_extended { Some(WORST_RANK) } else { None }
+    (is_shortened || is_extended).then_some(WORST_RANK)
 }
 
 /// Splits a command or option into sorted words, so that equivalent spellings compare as equal. `add` and `set` are

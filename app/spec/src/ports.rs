@@ -34,10 +34,7 @@ impl PortRange {
         let (first, last) = text.split_once('-').unwrap_or((text, text));
         let first = parse_port_number(first)?;
         let last = parse_port_number(last)?;
-        if first > last {
-            return None;
-        }
-        Some(Self { first, last })
+        (first <= last).then_some(Self { first, last })
     }
 
     pub fn count(self) -> u32 {
@@ -51,7 +48,7 @@ fn parse_port_number(text: &str) -> Option<u32> {
         return None;
     }
     let port: u16 = text.parse().ok()?;
-    if port == 0 { None } else { Some(u32::from(port)) }
+    (port != 0).then(|| u32::from(port))
 }
 
 /// The parts of `[[ADDRESS:]PUBLISHED:]TARGET[/PROTOCOL]`. Each of the ports may be a range.

@@ -160,7 +160,7 @@ fn split_off_host(text: &str) -> Option<(&str, &str)> {
     }
     let host_end = text.find(':').unwrap_or(text.len());
     let (host, after_host) = text.split_at(host_end);
-    if is_name(host, b".-_") { Some((host, after_host)) } else { None }
+    is_name(host, b".-_").then_some((host, after_host))
 }
 
 /// Parses a port from 1 to 65535.
@@ -170,7 +170,7 @@ fn parse_port(text: &str) -> Option<u16> {
         return None;
     }
     let port = text.parse().ok()?;
-    if port == 0 { None } else { Some(port) }
+    (port != 0).then_some(port)
 }
 
 impl fmt::Display for Host {

@@ -60,7 +60,7 @@ impl Trial {
             let (_first_word, other_words) = problem.split_once(' ')?;
             problem = other_words;
         }
-        if problem.is_empty() { None } else { Some((name.to_owned(), problem.to_owned())) }
+        (!problem.is_empty()).then(|| (name.to_owned(), problem.to_owned()))
     }
 }
 
@@ -102,7 +102,7 @@ impl Reload {
     pub fn restarted_unit(&self) -> Option<&str> {
         let Some(reload::How::Command(ReloadCommand { words: args })) = &self.how else { return None };
         let (unit, command) = args.split_last()?;
-        if command == RESTART_UNIT_COMMAND { Some(unit) } else { None }
+        (command == RESTART_UNIT_COMMAND).then_some(unit)
     }
 
     /// Returns how long a worker may spend on this hook. A restart gets the time both to stop and to start the unit.

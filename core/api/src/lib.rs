@@ -24,6 +24,7 @@ pub mod rights;
 pub mod scan;
 pub mod spec;
 pub mod teams;
+mod version_scope;
 mod view;
 
 #[path = "generated/wardroom.v1.rs"]
@@ -50,6 +51,7 @@ pub use method::{ChangeAnswer, Method, Outcome, Plaintext, RpcRequest};
 pub use methods::{RequestRef, Rpc};
 pub use net::{BoxStream, Duplex, Listener, Net, TcpNet, hostname};
 pub use objects::{ClusterObject, Insertion, RaftRole};
+pub use version_scope::VersionScope;
 pub use view::{ClusterView, Grouped};
 pub use wardroom_records::audit;
 pub use wardroom_records::finding::{FormerAccess, Severity};

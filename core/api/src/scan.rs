@@ -272,7 +272,7 @@ fn parse_setting(text: &str) -> Option<(&str, &str)> {
     let is_valid_name = !name.is_empty() && is_alphanumeric_or(name, "_-. ");
     // If the value is empty or has only equals signs, the text is probably base64 with its padding.
     let has_value = !value.trim_matches('=').is_empty();
-    if is_valid_name && has_value { Some((name, value.trim_matches(['"', '\'']))) } else { None }
+    (is_valid_name && has_value).then(|| (name, value.trim_matches(['"', '\''])))
 }
 
 /// Returns whether the name of a setting shows that its value is not secret.

@@ -40,7 +40,7 @@ pub fn access<'a>(
         return Some(TeamAccess::Owned);
     }
     let team_services: Vec<&str> = services.into_iter().filter(|service| owns(patterns, service)).collect();
-    if team_services.is_empty() { None } else { Some(TeamAccess::Shared(team_services)) }
+    (!team_services.is_empty()).then_some(TeamAccess::Shared(team_services))
 }
 
 /// Returns whether a team with these patterns may use the value at `from`, a location in an external source of the form

@@ -245,11 +245,8 @@ impl Certificates {
             return self.bundle_summary();
         };
 
-        let expiring_issuer = if expiring.not_after_ms < leaf.not_after_ms {
-            Some(expiring.names.first().cloned().unwrap_or_default())
-        } else {
-            None
-        };
+        let expiring_issuer =
+            (expiring.not_after_ms < leaf.not_after_ms).then(|| expiring.names.first().cloned().unwrap_or_default());
         Some(ForeignCertificate {
             names: leaf.names.clone(),
             not_after_ms: expiring.not_after_ms,

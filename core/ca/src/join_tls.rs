@@ -42,8 +42,7 @@ impl JoinTls {
         S: AsyncRead + AsyncWrite + Unpin,
     {
         let verifier = Arc::new(PinVerifier { pin: self.pin, provider: Arc::clone(&self.provider) });
-        let own_certificate = None;
-        let config = client_config(&self.provider, &self.clock, verifier, own_certificate);
+        let config = client_config(&self.provider, &self.clock, verifier, None);
         let stream =
             with_handshake_deadline(TlsConnector::from(config).connect(placeholder_server_name(), stream)).await?;
 

@@ -35,7 +35,7 @@ pub use certificate::{CertificateInfo, fingerprint, root_key_id};
 pub use clock::{Clock, ManualClock, SystemClock};
 pub use credentials::CredentialError;
 pub use csr::{KeyRequest, RequestError, request_key_fingerprint};
-pub use files::bundle::{Bundle, BundleError, BundleFault};
+pub use files::bundle::{Bundle, BundleError, BundleFault, ExistingFile};
 pub use files::node_files::{FilesError, NodeFiles};
 pub use files::node_key::{KeyEncryption, KeyStorage};
 pub use foreign::{CertificateProblem, ForeignCertificate};

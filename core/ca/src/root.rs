@@ -123,9 +123,7 @@ impl Root {
         }
 
         // Replace the dates that `base_params` computes with the period in which both roots are valid.
-        let any_time_ms = 0;
-        let mut params =
-            with_ca_rights(base_params(&successor.cluster_id, &successor.common_name, any_time_ms, ROOT_LIFETIME)?);
+        let mut params = with_ca_rights(base_params(&successor.cluster_id, &successor.common_name, 0, ROOT_LIFETIME)?);
         params.not_before = date_from_ms(successor.certificate.not_before_ms.max(current.certificate.not_before_ms))?;
         params.not_after = date_from_ms(successor.certificate.not_after_ms.min(current.certificate.not_after_ms))?;
         params.use_authority_key_identifier_extension = true;

@@ -27,7 +27,7 @@ impl ActiveRotation {
     /// Registers the rotation. Returns `None` if this process is already running it.
     pub(crate) fn begin(rotation_id: &str) -> Option<Self> {
         let is_new = STATE.send_if_modified(|state| state.rotation_ids.insert(rotation_id.to_owned()));
-        if is_new { Some(Self { id: rotation_id.to_owned() }) } else { None }
+        is_new.then(|| Self { id: rotation_id.to_owned() })
     }
 }
 

@@ -131,10 +131,7 @@ pub(crate) fn describe_long_delay(service: &Service) -> Option<String> {
     let delay_ms = service.spec.update_config.as_ref()?.delay.as_ms();
     let minutes = usize::try_from(delay_ms / 60_000).unwrap_or(usize::MAX);
     let has_several_tasks = service.spec.mode.replicas().is_none_or(|replicas| replicas > 1);
-    if minutes == 0 || !has_several_tasks {
-        return None;
-    }
-    Some(format!("an update delay of {}", counted(minutes, "minute")))
+    (minutes > 0 && has_several_tasks).then(|| format!("an update delay of {}", counted(minutes, "minute")))
 }
 
 /// Returns an obstacle if the service has too few working tasks to be updated safely.
@@ -150,7 +147,7 @@ fn missing_tasks_obstacle(docker: &EngineObjects, service: &Service) -> Option<O
     // The service is failing, possibly because of the secret's old value, so an update may be just what it needs. Go
     // ahead, unless the update could stop a task that still works.
     let could_lose_working_task = counts.settled > 0 && !starts_new_task_first(service);
-    if could_lose_working_task { Some(Obstacle::FailingTasks) } else { None }
+    could_lose_working_task.then_some(Obstacle::FailingTasks)
 }
 
 /// Whether an update of the service starts each new task before it stops the old one.

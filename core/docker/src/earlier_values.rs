@@ -51,7 +51,7 @@ fn unlisted_deployed_version(secret: &Secret) -> Option<u32> {
     let is_in_wardroom_cluster = secret.version_index > 0;
     // Without a label, the deployed version is the one with which the secret was created.
     let number = last_deployed_version(secret).max(1);
-    if is_in_wardroom_cluster && secret.version(number).is_none() { Some(number) } else { None }
+    (is_in_wardroom_cluster && secret.version(number).is_none()).then_some(number)
 }
 
 /// Checks whether somebody has edited a stack's secret file back to a value that the secret had before the last
@@ -78,7 +78,7 @@ fn version_with_same_value(secret: &Secret, plan: &Plan) -> Option<u32> {
     })?;
     let was_rolled_back =
         secret.versions.iter().any(|version| version.number == number && version.state() == VersionState::Failed);
-    if was_rolled_back { None } else { Some(number) }
+    (!was_rolled_back).then_some(number)
 }
 
 /// Returns what a rotation's `plan` has found by comparing the new value with the secret's earlier values.

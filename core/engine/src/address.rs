@@ -90,7 +90,7 @@ fn config_directory(read_variable: ReadVariable<'_>) -> Result<PathBuf, AddressE
 /// Reads a path from an environment variable. An empty variable counts as not set.
 fn path_variable(name: &str, read_variable: ReadVariable<'_>) -> Option<PathBuf> {
     let value = read_variable(name)?;
-    if value.is_empty() { None } else { Some(PathBuf::from(value)) }
+    (!value.is_empty()).then(|| PathBuf::from(value))
 }
 
 /// Reads the address of the engine in a Docker context, with its certificates if it uses TLS.

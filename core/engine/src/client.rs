@@ -462,8 +462,7 @@ impl Engine {
     /// `change` edits the current spec, and returns whether it has changed anything. If it has not, nothing is sent,
     /// and the result is `false`. If another client updates the object in the meantime, `change` is called again.
     pub async fn edit(&self, object: &str, change: impl Fn(&mut Value) -> bool) -> Result<bool, EngineError> {
-        let any_version = None;
-        self.edit_version(object, any_version, change).await
+        self.edit_version(object, None, change).await
     }
 
     /// Updates the spec of an object like [`Self::edit`]: the result is `false`, and nothing is sent, if `change`

@@ -59,10 +59,7 @@ struct Descriptor {
 /// not a JSON object, as Docker's format requires.
 pub fn credentials_header(credentials: &[u8]) -> Option<Headers> {
     let document: Value = serde_json::from_slice(credentials).ok()?;
-    if !document.is_object() {
-        return None;
-    }
-    Some(vec![("x-registry-auth", URL_SAFE.encode(credentials))])
+    document.is_object().then(|| vec![("x-registry-auth", URL_SAFE.encode(credentials))])
 }
 
 /// Pins an image to the digest that its registry currently has for its tag, so that every node runs the same image.

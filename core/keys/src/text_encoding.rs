@@ -51,7 +51,7 @@ fn decode_utf16(bytes: &[u8]) -> Option<SecretBytes> {
 
     // Wrap the text in `SecretBytes` before checking `is_valid`, so that invalid text is wiped as well.
     let text = SecretBytes::new(text);
-    if is_valid { Some(text) } else { None }
+    is_valid.then_some(text)
 }
 
 #[cfg(test)]

@@ -141,7 +141,7 @@ pub(crate) fn is_intact_except_length(bytes: &[u8], segment: &Segment, mac_chain
 pub(crate) fn read_length_field(bytes: &[u8]) -> Option<usize> {
     let field = u32::from_le_bytes(*bytes.first_chunk()?);
     let len = usize::try_from(field).ok()?;
-    if (TAG_LEN..=LEN_MAX).contains(&len) { Some(len) } else { None }
+    (TAG_LEN..=LEN_MAX).contains(&len).then_some(len)
 }
 
 /// Builds a record's associated data, which ties it to its segment, to its head and to the previous chain value.

@@ -188,7 +188,7 @@ impl Log {
     /// Writes an encrypted batch, syncs it and updates the statistics. Returns the position of each record.
     pub(crate) fn write_batch(&mut self, batch: EncryptedBatch) -> Result<Vec<RecordPosition>, LogError> {
         let segment = Arc::clone(&self.current().segment);
-        let started_at = if self.measures_sync_time { Some(Instant::now()) } else { None };
+        let started_at = self.measures_sync_time.then(Instant::now);
         if let Err(error) = segment.file.write_at(self.write_offset, &batch.bytes) {
             return Err(self.poison_unless_nothing_written(&segment, batch.bytes.len(), error));
         }

@@ -106,7 +106,7 @@ impl LogReader {
     /// writes.
     pub fn space_left_on_full_disk(&self) -> Option<u64> {
         let index = self.lock();
-        if index.is_low_on_space { Some(index.current_segment_space) } else { None }
+        index.is_low_on_space.then_some(index.current_segment_space)
     }
 
     /// Returns how many bytes, including the overhead of each record, can be appended at once without needing more disk

@@ -146,7 +146,7 @@ impl Header {
     /// the segment's records starts from it.
     pub(crate) fn verify_mac(bytes: &[u8; HEADER_LEN], cipher: &SegmentCipher) -> Option<[u8; 32]> {
         let (fields, mac) = bytes.split_at(MAC_AT);
-        if cipher.header_is_authentic(fields, mac) { Some(field_at(bytes, MAC_AT)) } else { None }
+        cipher.header_is_authentic(fields, mac).then(|| field_at(bytes, MAC_AT))
     }
 }
 

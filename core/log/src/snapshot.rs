@@ -287,8 +287,7 @@ impl<'a> SnapshotWriter<'a> {
         while !bytes.is_empty() {
             // A full chunk is encrypted only when more data follows, because the last chunk must be marked as such.
             if self.chunk.len() == CHUNK_LEN {
-                let is_last = false;
-                self.encrypt_chunk(is_last);
+                self.encrypt_chunk(false);
                 if self.buffer.len() >= BYTES_PER_IO {
                     self.flush()?;
                 }
@@ -303,8 +302,7 @@ impl<'a> SnapshotWriter<'a> {
 
     /// Encrypts the last chunk, and writes everything that is still buffered.
     fn finish(mut self) -> io::Result<()> {
-        let is_last = true;
-        self.encrypt_chunk(is_last);
+        self.encrypt_chunk(true);
         self.flush()
     }
 

@@ -121,7 +121,7 @@ impl ClusterTime {
 
     /// Adopts the leader's time. `leader_ms` is 0 if the leader runs an older release that does not send its time.
     pub(crate) fn adopt_leader_time(&self, leader_ms: i64) {
-        let leader_time = if leader_ms > 0 { Some(SteadyTime::new(leader_ms, Instant::now())) } else { None };
+        let leader_time = (leader_ms > 0).then(|| SteadyTime::new(leader_ms, Instant::now()));
         self.steady.send_replace(leader_time);
     }
 

@@ -251,7 +251,7 @@ pub(crate) fn awaits_stack_until_ms(state: &State, service: &Service, now_ms: i6
         return None;
     }
     let could_spread = suitable_nodes(state, service).nth(1).is_some();
-    if could_spread { Some(until_ms) } else { None }
+    could_spread.then_some(until_ms)
 }
 
 /// Returns whether a service may be delaying all replicas but its first until the other services of its stack exist.

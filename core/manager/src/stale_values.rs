@@ -26,11 +26,7 @@ pub(crate) enum VersionInUse {
 /// that is not confirmed.
 pub(crate) fn verified_since_ms(state: &State, task: &Task, file: &SecretFile) -> Option<i64> {
     let (_, file_record) = state.file_records_of_task(&task.id).find(|(key, _)| key.matches_file(file))?;
-    if file_record.state == FileRecordState::Present && file_record.verified {
-        Some(file_record.since_ms)
-    } else {
-        None
-    }
+    (file_record.state == FileRecordState::Present && file_record.verified).then_some(file_record.since_ms)
 }
 
 /// Returns which version of the file the task's program uses.

@@ -55,14 +55,12 @@ impl HttpClient {
     }
 
     pub(crate) fn with_system_roots() -> Result<Self, SourceError> {
-        let client_certificate = None;
-        Self::with_root_store(system_root_store(), client_certificate)
+        Self::with_root_store(system_root_store(), None)
     }
 
     /// Creates a client that trusts the CAs in this PEM text in addition to this machine's CAs.
     pub(crate) fn with_extra_roots(pem: &str) -> Result<Self, SourceError> {
-        let client_certificate = None;
-        Self::with_root_store(add_roots(system_root_store(), pem)?, client_certificate)
+        Self::with_root_store(add_roots(system_root_store(), pem)?, None)
     }
 
     fn with_root_store(roots: RootCertStore, client_certificate: Option<&str>) -> Result<Self, SourceError> {
@@ -130,8 +128,7 @@ impl HttpClient {
                 Some(proxy) => proxy::tunnel(proxy, &uri).await?,
                 None => connect(&host, port).await?,
             };
-            let forwarding_proxy = None;
-            exchange(self.start_tls(&host, stream).await?, request, forwarding_proxy).await
+            exchange(self.start_tls(&host, stream).await?, request, None).await
         } else {
             let stream = match &proxy {
                 Some(proxy) => proxy::connect(proxy.uri()).await?,

@@ -117,7 +117,7 @@ fn container_authorization_token() -> Option<Token> {
 
 fn non_empty_variable(name: &str) -> Option<String> {
     let value = std::env::var(name).ok()?;
-    if value.is_empty() { None } else { Some(value) }
+    (!value.is_empty()).then_some(value)
 }
 
 /// Requests a token for the managed identity of an Azure instance. `resource` must be percent-encoded.

@@ -38,8 +38,7 @@ fn certificate_params(common_name: &str, lifetime: Duration) -> CertificateParam
 pub fn create_service_ca(name: &str) -> Result<Zeroizing<String>, rcgen::Error> {
     let key = KeyPair::generate()?;
     let mut params = certificate_params(&format!("{name} (services)"), CA_LIFETIME);
-    let intermediate_cas_max = 0;
-    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(intermediate_cas_max));
+    params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
     params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
 
     let certificate_pem = params.self_signed(&key)?.pem();

@@ -61,8 +61,7 @@ impl TokenCache {
 
     /// Caches a token for three quarters of its lifetime, so that it is replaced or renewed before it expires.
     pub(crate) fn insert(&self, definition: &Definition, token: &Token, lifetime: Duration) {
-        let expires_at = None;
-        self.insert_with_expiry(definition, token, lifetime, expires_at);
+        self.insert_with_expiry(definition, token, lifetime, None);
     }
 
     /// Caches a token for three quarters of `lifetime`, like [`Self::insert`]. `expires_at` is the token's final

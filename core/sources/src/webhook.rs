@@ -66,8 +66,7 @@ impl Webhook {
             None => Vec::new(),
         };
         let (url, encoded_credentials) = split_credentials(url);
-        let client_certificate = None;
-        Ok(Self { http: HttpClient::new(roots, client_certificate)?, url, encoded_credentials, signing_keys })
+        Ok(Self { http: HttpClient::new(roots, None)?, url, encoded_credentials, signing_keys })
     }
 
     /// Posts one JSON message. The receiver can use `id` to recognize a message that is sent again.

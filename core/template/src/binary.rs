@@ -12,7 +12,7 @@ const ESCAPE_FIRST_BYTE: u8 = 0xf4;
 fn unescape(character: char) -> Option<u8> {
     let difference = u32::from(character).checked_sub(ESCAPE_OFFSET)?;
     let byte = u8::try_from(difference).ok()?;
-    if byte.is_ascii() { None } else { Some(byte) }
+    (!byte.is_ascii()).then_some(byte)
 }
 
 fn escape(byte: u8) -> char {

@@ -220,7 +220,7 @@ fn metered_function(command: &CommandNode) -> Option<SmolStr> {
     let Expr::Identifier(_, name) = callee else { return None };
     // These functions only test whether a value is empty. `and` and `or` then return one of their arguments unchanged.
     let is_free = matches!(name.as_str(), "and" | "or" | "not");
-    if is_free { None } else { Some(name.clone()) }
+    (!is_free).then(|| name.clone())
 }
 
 /// Chooses how the size of an argument of `function` counts against the template's budget, and whether the argument may

@@ -279,5 +279,5 @@ fn find_same_backup<'a>(
     let earlier = backups.iter_mut().filter(|backup| !backup.is_scheduled && backup.index <= listed_backup.index);
     let latest = earlier.max_by_key(|backup| backup.index)?;
     let is_already_matched = latest.location.is_some();
-    if !is_already_matched && latest.created_by == listed_backup.created_by { Some(latest) } else { None }
+    (!is_already_matched && latest.created_by == listed_backup.created_by).then_some(latest)
 }

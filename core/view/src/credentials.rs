@@ -4,11 +4,10 @@
 //! A credential is a database account, or a key that a retire hook (a user's program) revokes. Errors, findings and
 //! leak reports all use these texts.
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{Credential, CredentialStage, CredentialUseEnd, Secret};
+use wardroom_api::{ClusterView, VersionScope};
 
 use crate::legacy;
-use crate::secrets::matches_version;
 
 /// The database accounts and keys that wardroom manages for the secret, oldest first.
 pub fn of_secret(secret: &Secret) -> Vec<Credential> {
@@ -22,14 +21,14 @@ pub fn pending_withdrawals(secret: &Secret) -> Vec<Credential> {
     credentials
 }
 
-/// The credentials of one version, or of all versions if `version` is 0, whose withdrawal has not finished. This also
+/// The credentials of one version, or of all versions, whose withdrawal has not finished. This also
 /// works for a secret that was removed.
-pub fn pending_withdrawals_of_version(view: &ClusterView, secret_id: &str, version: u32) -> Vec<Credential> {
+pub fn pending_withdrawals_of_version(view: &ClusterView, secret_id: &str, version: VersionScope) -> Vec<Credential> {
     let mut credentials = match view.secrets.get(secret_id) {
         Some(secret) => pending_withdrawals(secret),
         None => of_removed_secrets(view).filter(|credential| credential.secret_id == secret_id).cloned().collect(),
     };
-    credentials.retain(|credential| matches_version(version, credential.version));
+    credentials.retain(|credential| version.includes(credential.version));
     credentials
 }
 

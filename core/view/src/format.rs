@@ -1,8 +1,8 @@
 //! Formats names, states, sizes and counts, so that the console and the command line show the same text for them.
 
+use wardroom_api::ClusterView;
 use wardroom_api::plural::plural;
-use wardroom_api::v1::{Node, OnChange, Service, Task, TaskState};
-use wardroom_api::{ClusterView, Labeled};
+use wardroom_api::v1::{Node, Service, Task, TaskState};
 
 /// What is wrong with a task, if anything: its error, the reason why it failed or has no node, or its health check.
 pub fn task_problem(task: &Task) -> Option<&str> {
@@ -14,7 +14,7 @@ pub fn task_problem(task: &Task) -> Option<&str> {
     if (has_failed || has_no_node) && !task.message.is_empty() {
         return Some(&task.message);
     }
-    if is_health_ok(&task.health) { None } else { Some(&task.health) }
+    (!is_health_ok(&task.health)).then_some(&task.health)
 }
 
 /// Whether a task's health status shows no problem. The status is an empty string if the task has no health check.
@@ -25,11 +25,6 @@ pub fn is_health_ok(health: &str) -> bool {
 /// Whether a task should run and has not ended.
 pub fn is_active(task: &Task) -> bool {
     task.desired() <= TaskState::Running && task.state() <= TaskState::Running
-}
-
-/// The name of a grant's `on-change` setting. An unspecified setting is shown as the default, `auto`.
-pub fn on_change_label(on_change: OnChange) -> &'static str {
-    if on_change == OnChange::Unspecified { OnChange::Auto.label() } else { on_change.label() }
 }
 
 /// Removes the digest from an image reference that also has a tag: `nginx:1@sha256:…` becomes `nginx:1`.

@@ -225,8 +225,7 @@ impl SecretIndex {
             return;
         }
         // `update_rotation_and_erasures` counts the file again if a rotation still needs it.
-        let is_still_needed = false;
-        let mut counts = FileCounts::single(file_record, is_still_needed);
+        let mut counts = FileCounts::single(file_record, false);
         match operation {
             Operation::Add => {
                 if file_record.erasure_pending {
@@ -487,11 +486,7 @@ fn first_overdue_erasure_ms(view: &ClusterView, secret_id: &str, unerased: &[&Ro
 /// has finished or is rolling back, or if the old version was revoked.
 fn version_still_needed(view: &ClusterView, rotation: &Rotation) -> Option<u32> {
     let is_moving_forward = rotations::is_running(rotation) && rotation.phase() != RotationPhase::RollingBack;
-    if is_moving_forward && secrets::is_value_stored(view, &rotation.secret_id, rotation.from) {
-        Some(rotation.from)
-    } else {
-        None
-    }
+    (is_moving_forward && secrets::is_value_stored(view, &rotation.secret_id, rotation.from)).then_some(rotation.from)
 }
 
 /// Inserts `item` into the set if `is_member` is true, and removes it otherwise. Allocates only for a new item.

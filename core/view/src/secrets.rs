@@ -8,14 +8,6 @@ use wardroom_api::{ClusterView, Grouped};
 
 use crate::{Backend, Capabilities, format, grants, time};
 
-/// The version number that stands for all versions of a secret, as it does in the API. Real numbers start at 1.
-pub(crate) const ALL_VERSIONS: u32 = 0;
-
-/// Whether `requested` is the version `number` itself, or stands for all versions.
-pub(crate) fn matches_version(requested: u32, number: u32) -> bool {
-    requested == ALL_VERSIONS || requested == number
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SecretState {
     /// A value should be gone but still exists, because workers have not confirmed its erasure or because a rotation

@@ -113,10 +113,7 @@ impl<'a> Source<'a> {
             Some(status) if !status.credentials_error.is_empty() => &status.credentials_error,
             _ => &self.checks.last()?.error,
         };
-        if error.is_empty() {
-            return None;
-        }
-        Some(wardroom_api::cause_at_source(error).unwrap_or(error))
+        (!error.is_empty()).then(|| wardroom_api::cause_at_source(error).unwrap_or(error))
     }
 
     /// When the current run of failed attempts to reach this source began, or `None` if the last attempt succeeded.
@@ -127,6 +124,6 @@ impl<'a> Source<'a> {
 
     pub fn credentials_expire_at_ms(&self) -> Option<i64> {
         let at_ms = self.leader_status?.credentials_expire_at_ms;
-        if at_ms > 0 { Some(at_ms) } else { None }
+        (at_ms > 0).then_some(at_ms)
     }
 }

@@ -57,7 +57,7 @@ fn create_key(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
 }
 
 pub(crate) fn has_retire_hook(name: &str, has_hook: bool) -> Effect {
-    let hook = if has_hook { Some("retire".to_owned()) } else { None };
+    let hook = has_hook.then(|| "retire".to_owned());
     Effect::Set(secret_object(name), "retire hook", hook)
 }
 

@@ -28,7 +28,7 @@ pub(super) fn add(sketch: &mut Sketch, name: &str, mut secret: SketchedSecret) -
     let text = next_text(sketch, name, secret.input.as_deref());
     secret.values.push(text.clone());
     sketch.objects.secrets.insert(name.to_owned(), secret);
-    if sketch.objects.secrets.len() <= SECRETS_MAX { Some(text) } else { None }
+    (sketch.objects.secrets.len() <= SECRETS_MAX).then_some(text)
 }
 
 fn create(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
@@ -66,7 +66,7 @@ fn set_lease(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
 
 /// Gives a secret a lease, or removes its lease with `0`.
 pub(crate) fn lease_of(name: &str, lease: &str) -> Step {
-    let setting = if lease == "0" { None } else { Some(lease.to_owned()) };
+    let setting = (lease != "0").then(|| lease.to_owned());
     let effect = Effect::Set(secret_object(name), "lease", setting);
     Step::wardroom(format!("secret update --lease {lease} {name}")).about(name).with_effect(effect)
 }

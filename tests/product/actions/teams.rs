@@ -35,6 +35,6 @@ fn move_person(dice: &Dice, _: &mut Sketch) -> Option<Step> {
 fn change_team(dice: &Dice, _: &mut Sketch) -> Option<Step> {
     let adds = dice.one_in(2);
     let step = Step::wardroom(format!("team update b --{} 'x_pw*'", if adds { "add" } else { "rm" }));
-    let ownership = if adds { Some("owned".to_owned()) } else { None };
+    let ownership = adds.then(|| "owned".to_owned());
     Some(step.with_effect(Effect::Set("team b".to_owned(), "x_pw*", ownership)))
 }

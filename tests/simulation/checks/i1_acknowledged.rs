@@ -73,7 +73,7 @@ impl Case<'_> {
     fn check_version(&self, answer: &Answer, value: &str) -> Option<String> {
         let Some(secret) = self.secret(&answer.id) else {
             let excused = self.history.asked_to_remove_secret(&answer.id);
-            return if excused { None } else { Some("the secret is lost".to_owned()) };
+            return (!excused).then(|| "the secret is lost".to_owned());
         };
         let Some(version) = secret.versions.get(&answer.version) else {
             return Some(format!("version {} is lost", answer.version));
@@ -82,7 +82,7 @@ impl Case<'_> {
             let newest = secret.versions.keys().next_back().copied().unwrap_or(0);
             let is_pruned = version.state == VersionState::Destroyed && newest > answer.version + secret.keep_versions;
             let excused = is_pruned || self.history.asked_to_revoke(&answer.id);
-            return if excused { None } else { Some(format!("the value of version {} is missing", answer.version)) };
+            return (!excused).then(|| format!("the value of version {} is missing", answer.version));
         }
         if !self.has_value(secret, version, value) {
             return Some(format!("version {} has another value", answer.version));
@@ -125,7 +125,7 @@ impl Case<'_> {
             }),
             _ => false,
         };
-        if took_effect { Some("the call was refused but took effect".to_owned()) } else { None }
+        took_effect.then(|| "the call was refused but took effect".to_owned())
     }
 }
 

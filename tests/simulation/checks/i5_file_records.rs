@@ -43,7 +43,7 @@ fn file_problem(state: &State, world: &World, machine: &WorkerMachine, key: &Fil
     };
     let secret = state.secrets().get(&key.secret)?;
     let value = decrypt(world, secret, secret.versions.get(&key.version)?)?;
-    if read.expose() == value { None } else { Some("the file has another value".to_owned()) }
+    (read.expose() != value).then(|| "the file has another value".to_owned())
 }
 
 /// The visible files, of any task that ever ran on the worker, that have no live file record.

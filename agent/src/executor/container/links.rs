@@ -131,7 +131,7 @@ pub(super) async fn create_image(
     let config = images::inspect(docker, &run.image).await?.config;
     let has_command = !config.cmd.is_empty() || !config.entrypoint.is_empty();
     // The engine refuses to create a container without a command, even if it never runs.
-    let command = if has_command { None } else { Some(["no command was given"]) };
+    let command = (!has_command).then_some(["no command was given"]);
     let mut labels = BTreeMap::from(owner);
     labels.insert(LINKS_LABEL, String::new());
     let body = json!({ "Image": run.image, "Cmd": command, "Labels": labels });
@@ -152,8 +152,7 @@ async fn commit_with_links(
     labels: &BTreeMap<&str, String>,
     paths: &[String],
 ) -> Result<String, SetUpError> {
-    let no_mounts = [];
-    create_links(docker, container, &no_mounts, paths).await?;
+    create_links(docker, container, &[], paths).await?;
     let response = docker.post(&format!("/commit?container={container}"), &json!({ "Labels": labels })).await?;
     Ok(json::read::<Created>(&response).id)
 }

@@ -239,7 +239,7 @@ impl Container {
         self.subscription = Some(self.subscribe(since));
         self.backoff.reset();
         self.retry_at = None;
-        if was_unreachable { Some(WorkloadEvent::KnownAgain) } else { None }
+        was_unreachable.then_some(WorkloadEvent::KnownAgain)
     }
 
     async fn reattach_if_disconnected(&mut self) {

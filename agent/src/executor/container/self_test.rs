@@ -54,8 +54,7 @@ async fn create_and_read(docker: &Docker, job: &Job, name: &str, target: &str) -
     docker.request_with_headers(Method::POST, &import, Vec::new(), EMPTY_ARCHIVE.to_vec()).await?;
     let run = RunSpec { image: name.to_owned(), command: vec!["never-started".to_owned()], ..RunSpec::default() };
     let job = Job { run: Arc::new(run), ..job.clone() };
-    let needs_selinux_labels = false;
-    docker.post(&format!("/containers/create?name={name}"), &standalone_request(&job, needs_selinux_labels)).await?;
+    docker.post(&format!("/containers/create?name={name}"), &standalone_request(&job, false)).await?;
 
     // Go through `..data`, because `/run/secrets/TARGET` is a symlink. Docker would copy the link without reading the
     // file.

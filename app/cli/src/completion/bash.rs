@@ -120,10 +120,7 @@ impl TypedLine {
         let replaced_suffix = Self::split(&format!("{}{replaced_text}", self.open_quote))?.args.pop()?;
         let unchanged_prefix = self.args.last()?.strip_suffix(&replaced_suffix)?;
         let new_suffix = candidate.strip_prefix(unchanged_prefix)?;
-        if new_suffix.contains(char::is_control) {
-            return None;
-        }
-        Some(self.escape(new_suffix))
+        (!new_suffix.contains(char::is_control)).then(|| self.escape(new_suffix))
     }
 
     /// Escapes the characters of `text` that the shell would interpret at the cursor, inside or outside quotes.

@@ -132,10 +132,7 @@ fn is_image_exported(command: &[String]) -> bool {
 /// Returns `DOCKER_BUILDKIT=1`, unless the user has set that variable. Older Docker clients need it to use `BuildKit`.
 pub fn buildkit_variable() -> Option<EnvVariable> {
     const NAME: &str = "DOCKER_BUILDKIT";
-    if std::env::var_os(NAME).is_some() {
-        return None;
-    }
-    Some(EnvVariable { name: NAME.to_owned(), value: "1".into() })
+    std::env::var_os(NAME).is_none().then(|| EnvVariable { name: NAME.to_owned(), value: "1".into() })
 }
 
 impl ImageBuild {

@@ -194,7 +194,7 @@ async fn job_identity_token() -> Result<SecretBytes, Report> {
 
 fn non_empty_variable(name: &str) -> Option<String> {
     let value = std::env::var(name).ok()?;
-    if value.is_empty() { None } else { Some(value) }
+    (!value.is_empty()).then_some(value)
 }
 
 /// Asks the managers to send the runner the secrets that the options ask for.
@@ -278,10 +278,9 @@ impl ProvidedSecrets<'_> {
         files_with_command: &'f [PathBuf],
     ) -> Option<RenderedCopies<'f>> {
         let Self::LocalWorker(service, session) = self else { return None };
-        if files.is_empty() {
-            return None;
-        }
-        Some(RenderedCopies::new(files, files_with_command, &session.client, service.service_id.clone(), service.index))
+        (!files.is_empty()).then(|| {
+            RenderedCopies::new(files, files_with_command, &session.client, service.service_id.clone(), service.index)
+        })
     }
 
     /// Erases the files, and waits for a limited time until that is confirmed.

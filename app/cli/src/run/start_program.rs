@@ -79,7 +79,7 @@ impl ProgramLaunch {
             // The helper starts the program itself, not a health check.
             check: false,
             hide: if self.is_mounted { worker_root.map(Path::to_owned) } else { None },
-            user: if switches_user { Some((self.user.uid, self.user.gid)) } else { None },
+            user: switches_user.then_some((self.user.uid, self.user.gid)),
             groups: self.user.switch_groups.clone().unwrap_or_default(),
             dir: self.dir.as_ref().map(PathBuf::from),
             stdin: Some(stdin.as_raw_fd()),

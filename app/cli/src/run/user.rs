@@ -26,9 +26,7 @@ pub fn resolve(text: Option<&str>) -> Result<User, Report> {
     if text.is_empty() || text.starts_with(':') {
         return Err(Report::usage("the user name is empty").hint("specify a name, or a numeric uid:gid"));
     }
-    let additional_groups = &[];
-    let account =
-        look_up(text, additional_groups).map_err(|error| Report::usage(error.problem()).hint(error.hint()))?;
+    let account = look_up(text, &[]).map_err(|error| Report::usage(error.problem()).hint(error.hint()))?;
     let is_root = current.uid == 0;
     if !is_root && (account.uid, account.gid) != (current.uid, current.gid) {
         return Err(Report::usage(format!("only root can run a program as {text}")).hint("remove --user, or use sudo"));
@@ -47,7 +45,7 @@ pub fn resolve(text: Option<&str>) -> Result<User, Report> {
         None => Vec::new(),
     };
     // Only root switches to the user and its groups. Anyone else already is that user, as checked above.
-    let switch_groups = if is_root { Some(groups.iter().map(Group::gid).collect()) } else { None };
+    let switch_groups = is_root.then(|| groups.iter().map(Group::gid).collect());
     Ok(User { uid: account.uid, gid: account.gid, switch_groups, variables })
 }
 

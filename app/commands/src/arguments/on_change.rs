@@ -14,7 +14,7 @@ fn signal_number(name: &str) -> Option<i32> {
     let short = name.strip_prefix("SIG").unwrap_or(&name);
     let signal: nix::sys::signal::Signal = format!("SIG{short}").parse().ok()?;
     let number = signal as i32;
-    if FORWARDED_SIGNALS.contains(&number) { Some(number) } else { None }
+    FORWARDED_SIGNALS.contains(&number).then_some(number)
 }
 
 /// How the program that `run` has started is told that one of its secrets has a new version.

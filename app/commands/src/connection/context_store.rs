@@ -14,6 +14,7 @@ use rustix::fs::{FlockOperation, flock};
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value, json};
 use wardroom_api::{Condition, Host, ObjectKind, Obstacle};
+use wardroom_ca::ExistingFile;
 use wardroom_ca::{Bundle, durable_file};
 use wardroom_report::private_file::{self, cannot_write};
 use wardroom_report::{Exit, Report, sanitize};
@@ -71,7 +72,7 @@ pub fn config_dir(env: &dyn Fn(&str) -> Option<OsString>) -> Option<PathBuf> {
 /// specification says to ignore.
 pub(super) fn absolute_path(value: Option<OsString>) -> Option<PathBuf> {
     let path = PathBuf::from(value?);
-    if path.is_absolute() { Some(path) } else { None }
+    path.is_absolute().then_some(path)
 }
 
 /// Checks the name of a new context. It is also used as a file name, so it may contain only letters, digits and `._+-`,
@@ -165,9 +166,8 @@ impl Contexts {
         let mut entry = json!({ "host": host.to_string() });
         if let Some(bundle) = bundle {
             let file = bundle_name(name);
-            let replace_existing = true;
             bundle
-                .write(&self.dir.join(&file), replace_existing)
+                .write(&self.dir.join(&file), ExistingFile::Replace)
                 .map_err(|error| Report::failure(error.to_string()).hint("check the directory, then try again"))?;
             entry["bundle"] = file.into();
         }

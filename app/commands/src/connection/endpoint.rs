@@ -266,7 +266,7 @@ impl ClusterEndpoint {
 /// Treats an empty environment variable as not set, as Docker does.
 fn non_empty(value: Option<OsString>) -> Option<OsString> {
     let value = value?;
-    if value.is_empty() { None } else { Some(value) }
+    (!value.is_empty()).then_some(value)
 }
 
 /// Returns a client of the embedded cluster in this directory, or an error that says how to start or select a cluster.

@@ -89,8 +89,7 @@ pub struct LiveView {
 
 impl LiveView {
     pub fn new(client: &Client, kinds: &[Kind]) -> Self {
-        let with_manager_statuses = true;
-        let feed = WatchFeed::new(client.clone(), kinds, with_manager_statuses);
+        let feed = WatchFeed::new(client.clone(), kinds).with_managers();
         Self { feed, view: Box::default(), has_snapshot: false, is_current: false }
     }
 

@@ -15,8 +15,7 @@ use crate::time;
 /// Formats a document as YAML, or as JSON if it exceeds the size limit of the YAML parser.
 pub fn to_readable_text(document: &Value) -> String {
     // JSON is a subset of YAML, so the parser of compose files can read it.
-    let no_file_name = "";
-    match compose::parse_file(no_file_name, document.to_string().as_bytes(), &mut Problems::default()) {
+    match compose::parse_file("", document.to_string().as_bytes(), &mut Problems::default()) {
         Some(tree) => compose::to_yaml(&tree),
         None => format!("{document:#}\n"),
     }

@@ -269,10 +269,8 @@ fn swapped_arguments_hint(command: &Noun) -> Option<String> {
     let NameAndFile { command_path, name, file } = name_and_file(command)?;
     let name_is_file = Path::new(name) == Path::new("-") || Path::new(name).is_file();
     let file_is_missing = file != Path::new("-") && !file.exists();
-    if name_is_file && file_is_missing {
-        return Some(format!("the name comes before the file: `wardroom {command_path} NAME {}`", quoted(name)));
-    }
-    None
+    (name_is_file && file_is_missing)
+        .then(|| format!("the name comes before the file: `wardroom {command_path} NAME {}`", quoted(name)))
 }
 
 /// Returns the arguments that supplied the value in the failed command, such as `--generate 32` or a file name. A

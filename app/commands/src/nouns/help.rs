@@ -77,5 +77,5 @@ fn most_relevant_page(topic: &str) -> Option<&'static str> {
     }
     let mentions = PAGES.iter().map(|page| (page.lines().join(" ").to_lowercase().matches(&topic).count(), page.name));
     let (count, name) = mentions.max()?;
-    if count > 0 { Some(name) } else { None }
+    (count > 0).then_some(name)
 }

@@ -46,8 +46,7 @@ pub async fn run(targets: &[String], session: &mut Session) -> Result<(), Report
     if has_no_values(&marks) {
         return Err(Report::failure(NO_VALUES));
     }
-    let staged_files = None;
-    let (leaks, coverage) = search(&marks, targets, staged_files, session).await?;
+    let (leaks, coverage) = search(&marks, targets, None, session).await?;
     let summary = verdict(&leaks, &coverage)?;
     session.output.note(&summary);
     Ok(())

@@ -215,6 +215,16 @@ impl Output {
         if self.is_json() { self.json(&table.objects()) } else { self.table(table) }
     }
 
+    /// Prints the list of a command without `--quiet`: a document for each object in the JSON formats, else a table.
+    pub fn full_list<T>(
+        &self,
+        objects: &[T],
+        document: impl Fn(&T) -> Value,
+        table: impl FnOnce() -> Table,
+    ) -> Result<(), Report> {
+        self.list(objects, false, |_| "", document, table)
+    }
+
     /// Prints a list: only the ids for `--quiet`, a document for each object in the JSON formats, else a table.
     pub fn list<T>(
         &self,

@@ -1,7 +1,7 @@
 //! Defines the results that commands report to the front end in addition to their printed output.
 
-use wardroom_api::v1;
 use wardroom_api::v1::{Confidential, LockStatus};
+use wardroom_api::{VersionScope, v1};
 
 #[derive(Debug)]
 pub enum Outcome {
@@ -32,8 +32,7 @@ pub enum Change {
     Erasure {
         secret_id: String,
         secret_name: String,
-        /// The revoked version, or 0 for all versions.
-        version: u32,
+        version: VersionScope,
         /// With `--shred`, the number of the rotation of the managers' disk keys that makes old copies of the value on
         /// their disks unreadable. 0 without `--shred`.
         order: u64,

@@ -28,10 +28,7 @@ impl<'a> PlanRefusal<'a> {
         }
         let (name, services) = line.split_once(" is in use by ")?;
         // Names have no spaces, so this is some other error, such as "port 2377 is in use by another program".
-        if name.contains(' ') {
-            return None;
-        }
-        Some(Self::InUse { name, services: without_advice(services) })
+        (!name.contains(' ')).then(|| Self::InUse { name, services: without_advice(services) })
     }
 }
 

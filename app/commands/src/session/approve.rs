@@ -174,10 +174,9 @@ impl Session {
 
     /// Fails if the managers would refuse to create secrets with these names. Nothing is created.
     pub async fn check_new_secrets(&self, names: impl IntoIterator<Item = &str>) -> Result<(), Report> {
-        let any_valid_size = 1;
         let secrets = names
             .into_iter()
-            .map(|name| v1::PlannedSecret { name: name.to_owned(), size: any_valid_size, ..Default::default() })
+            .map(|name| v1::PlannedSecret { name: name.to_owned(), size: 1, ..Default::default() })
             .collect();
         self.check_objects(v1::CheckDeploymentRequest { secrets, services: Vec::new() }).await?;
         Ok(())

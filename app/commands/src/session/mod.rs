@@ -241,15 +241,13 @@ impl Session {
     /// In `kinds`, `Kind::Cluster` must come before `Monitoring` and `Teams`. Those two are skipped unless the cluster
     /// object has shown that the managers support them.
     pub async fn view(&self, kinds: &[Kind]) -> Result<ClusterView, Report> {
-        let is_summary = false;
-        self.read_view(kinds, is_summary).await
+        self.read_view(kinds, false).await
     }
 
     /// Fetches a view of the cluster with objects of these kinds. To keep it small, it has only the secrets that may
     /// need the user's attention.
     pub async fn summary(&self, kinds: &[Kind]) -> Result<ClusterView, Report> {
-        let is_summary = true;
-        self.read_view(kinds, is_summary).await
+        self.read_view(kinds, true).await
     }
 
     /// Lists the objects of each kind in turn, and combines them into one view. With `summary`, it has only the secrets

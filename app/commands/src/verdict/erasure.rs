@@ -6,15 +6,15 @@
 
 use std::time::Duration;
 
-use wardroom_api::ClusterView;
 use wardroom_api::audit::{DOCKER_SWARM, Event};
 use wardroom_api::v1::{AuditFilter, AuditRecord, FileRecord, FileRecordState, VersionState};
+use wardroom_api::{ClusterView, VersionScope};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, ErasureStatus, swarm};
 use wardroom_view::{Backend, Capabilities, credentials, format};
 
 use super::keys::{self, KeyProgress};
-use super::{ALL_VERSIONS, DEFAULT_STALL_TIMEOUT, Verdict, VerdictInputs, leftovers};
+use super::{DEFAULT_STALL_TIMEOUT, Verdict, VerdictInputs, leftovers};
 use crate::output::KeyTarget;
 use crate::output::NoteLevel;
 
@@ -25,8 +25,7 @@ const CONTAINER_STOP_TIMEOUT: Duration = Duration::from_secs(60);
 pub struct Revocation<'a> {
     secret_id: &'a str,
     name: &'a str,
-    /// The revoked version, or 0 for all versions.
-    version: u32,
+    version: VersionScope,
     /// The versions and copies in which the value still exists.
     pub remaining: ErasureStatus,
     /// The files that have or had the value.
@@ -50,9 +49,15 @@ pub struct FactsFromAuditLog {
 }
 
 impl<'a> Revocation<'a> {
-    /// Reads the progress of a revocation from the view of the cluster. `version` is 0 for all versions. `dek_order` is
-    /// the sequence number of the disk key (DEK) rotation that `--shred` has started, or 0 without `--shred`.
-    pub fn of(inputs: &VerdictInputs<'a>, secret_id: &'a str, name: &'a str, version: u32, dek_order: u64) -> Self {
+    /// Reads the progress of a revocation from the view of the cluster. `dek_order` is the sequence number of
+    /// the disk key (DEK) rotation that `--shred` has started, or 0 without `--shred`.
+    pub fn of(
+        inputs: &VerdictInputs<'a>,
+        secret_id: &'a str,
+        name: &'a str,
+        version: VersionScope,
+        dek_order: u64,
+    ) -> Self {
         let view = inputs.view;
         // The value can be in a task's own file, inside an expanded template, or in an unconfirmed copy.
         let files = view
@@ -65,7 +70,7 @@ impl<'a> Revocation<'a> {
             name,
             version,
             remaining: ErasureStatus::after_revoke(view, secret_id, version),
-            files: files.filter(|file| version == ALL_VERSIONS || file.version == version).collect(),
+            files: files.filter(|file| version.includes(file.version)).collect(),
             awaits_destruction: awaits_destruction(view, secret_id, version),
             shredding: shredding_progress(view, secret_id, dek_order),
         }
@@ -93,14 +98,15 @@ impl<'a> Revocation<'a> {
         // `matches` takes a function that looks up hostnames. This filter doesn't select by node, so it needs none.
         let events = records.filter(|record| filter.matches(record, |_| None)).filter_map(AuditRecord::event);
 
-        let all_versions = self.version == ALL_VERSIONS;
         let mut history = FactsFromAuditLog::default();
         for event in events {
             match event {
-                Event::WrittenOff { versions, .. } if all_versions || versions.includes(self.name, self.version) => {
+                Event::WrittenOff { versions, .. }
+                    if self.version.number().is_none_or(|number| versions.includes(self.name, number)) =>
+                {
                     history.written_off += 1;
                 }
-                Event::Receipt(receipt) if all_versions || receipt.version == self.version => {
+                Event::Receipt(receipt) if self.version.includes(receipt.version) => {
                     history.was_in_swarm |= receipt.hostname == DOCKER_SWARM;
                 }
                 _ => {}
@@ -136,7 +142,10 @@ impl<'a> Revocation<'a> {
 
     /// Names what is revoked: `db` for a whole secret, or `db@2` for one version.
     fn reference(&self) -> String {
-        if self.version == ALL_VERSIONS { self.name.to_owned() } else { format!("{}@{}", self.name, self.version) }
+        match self.version {
+            VersionScope::All => self.name.to_owned(),
+            VersionScope::One(number) => format!("{}@{number}", self.name),
+        }
     }
 
     /// Says how many files workers have confirmed as erased. For example, `2 erasure receipts`.
@@ -169,7 +178,8 @@ impl<'a> Revocation<'a> {
         let reference = self.reference();
         let history = self.history(inputs);
         if !Capabilities::of(inputs.view).destroys_revoked_values {
-            let command = if self.version == ALL_VERSIONS { "wardroom secret rm" } else { "wardroom secret prune" };
+            let command =
+                if self.version == VersionScope::All { "wardroom secret rm" } else { "wardroom secret prune" };
             let exception = match history {
                 Ok(FactsFromAuditLog { written_off: 0, .. }) => "",
                 Ok(_) => ", except those that were written off",
@@ -217,7 +227,7 @@ impl<'a> Revocation<'a> {
         if !is_in_progress {
             // All that can remain is a copy whose erasure no worker will confirm, or another version with the same
             // value. Waiting won't remove either, so we fail right away.
-            return if self.remaining.is_complete() { None } else { Some(Verdict::failed(self.error(capabilities))) };
+            return (!self.remaining.is_complete()).then(|| Verdict::failed(self.error(capabilities)));
         }
 
         let mut awaited_copies = Copies::find(view, self.secret_id, self.version).pending.into_iter();
@@ -286,19 +296,18 @@ impl<'a> Revocation<'a> {
     }
 }
 
-/// Whether the managers have yet to destroy the value of this version, or of any version if `version` is 0.
+/// Whether the managers have yet to destroy the value of any version in this scope.
 ///
 /// Two cases don't count. A value that is only kept so that the secret's retire hook can use it is reported together
 /// with its credential instead. And a Docker Swarm never destroys a value on revocation, so there is nothing to wait
 /// for.
-fn awaits_destruction(view: &ClusterView, secret_id: &str, version: u32) -> bool {
+fn awaits_destruction(view: &ClusterView, secret_id: &str, version: VersionScope) -> bool {
     let Some(secret) = view.secrets.get(secret_id) else { return false };
     if !Capabilities::of(view).destroys_revoked_values {
         return false;
     }
     let credentials = credentials::pending_withdrawals(secret);
-    let mut revoked_versions =
-        secret.versions.iter().filter(|candidate| version == ALL_VERSIONS || candidate.number == version);
+    let mut revoked_versions = secret.versions.iter().filter(|candidate| version.includes(candidate.number));
     revoked_versions.any(|revoked| {
         let is_kept_for_hook =
             credentials.iter().any(|credential| credential.version == revoked.number && credential.value_kept);

@@ -4,12 +4,13 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use wardroom_api::VersionScope;
 use wardroom_report::{Exit, Report};
 use wardroom_view::backups::{self, BackupWithValue};
 use wardroom_view::exposure::remains;
 use wardroom_view::{Capabilities, copies, credentials, format, secrets};
 
-use super::{ALL_VERSIONS, Verdict, VerdictInputs};
+use super::{Verdict, VerdictInputs};
 use crate::output::NoteLevel;
 
 /// How long to wait for one step of withdrawing a credential, such as disabling a database account. It is longer than
@@ -45,11 +46,11 @@ pub fn still_stored_error(lead_in: &str, name: &str, versions: &BTreeSet<u32>) -
 /// Returns a verdict while a credential of `version`, such as a database account or an API key, still works. Returns
 /// `None` once all of them have been withdrawn.
 ///
-/// `version` is 0 for all versions. `achieved` says what has succeeded so far, and starts the error message.
+/// `achieved` says what has succeeded so far, and starts the error message.
 pub(super) fn unfinished_withdrawal(
     inputs: &VerdictInputs<'_>,
     secret_id: &str,
-    version: u32,
+    version: VersionScope,
     achieved: &str,
 ) -> Option<Verdict> {
     let unfinished = credentials::pending_withdrawals_of_version(inputs.view, secret_id, version);
@@ -75,12 +76,12 @@ pub(super) fn unfinished_withdrawal(
     }))
 }
 
-/// Returns the backups that contain the value of a version, or of any version if `version` is 0. Fails with the reason
-/// if the audit records cannot be read.
+/// Returns the backups that contain the value of a version, or of any version. Fails with the reason if the
+/// audit records cannot be read.
 pub fn affected_backups<'a>(
     inputs: &VerdictInputs<'a>,
     secret_id: &str,
-    version: u32,
+    version: VersionScope,
 ) -> Result<Vec<BackupWithValue>, &'a str> {
     match inputs.view.secrets.get(secret_id) {
         Some(secret) if Capabilities::of(inputs.view).has_backups => {
@@ -91,11 +92,9 @@ pub fn affected_backups<'a>(
     }
 }
 
-/// Adds warnings about the places from which wardroom cannot erase a value: running programs and backups. `version` is
-/// 0 for all versions.
-pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, secret_id: &str, version: u32) {
-    let includes_version = |number| version == ALL_VERSIONS || number == version;
-    let files_in_use = remains::files_in_use(inputs.view, secret_id, includes_version);
+/// Adds warnings about the places from which wardroom cannot erase a value: running programs and backups.
+pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, secret_id: &str, version: VersionScope) {
+    let files_in_use = remains::files_in_use(inputs.view, secret_id, |number| version.includes(number));
     let tasks: BTreeSet<String> =
         files_in_use.iter().map(|file| format::with_hostnames(inputs.view, &file.task_name)).collect();
     if !tasks.is_empty() {

@@ -32,8 +32,6 @@ const NO_STALL_TIMEOUT: Duration = Duration::MAX;
 /// How long a node may take for one step, such as copying the log or stopping a task.
 const NODE_STEP_TIMEOUT: Duration = Duration::from_secs(60);
 const ACCEPTED: &str = "accepted";
-/// The version number that stands for all versions of a secret, as it does in the API.
-const ALL_VERSIONS: u32 = 0;
 
 /// The state of the cluster from which a verdict is derived.
 #[derive(Clone, Copy)]

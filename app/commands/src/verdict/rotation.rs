@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use wardroom_api::v1::{self, RotationPhase};
-use wardroom_api::{ClusterView, Labeled, RotationMessage};
+use wardroom_api::{ClusterView, Labeled, RotationMessage, VersionScope};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{self, ErasureStatus, swarm};
@@ -152,7 +152,7 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
         verdict.note(NoteLevel::Warning, &rotation.message);
     }
     if erases_old && capabilities.confirms_erasures {
-        leftovers::add_warnings(&mut verdict, inputs, secret_id, *from);
+        leftovers::add_warnings(&mut verdict, inputs, secret_id, VersionScope::One(*from));
         note_kept_versions(&mut verdict, view, rotation);
     }
     if !erases_old {
@@ -191,10 +191,12 @@ fn current_version_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
 fn unfinished_cleanup(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achieved: &str) -> Option<Verdict> {
     // The old value isn't erased while its credential still works. So if the credential hasn't been withdrawn yet, we
     // report that, since it is the real cause of the delay.
-    let part = match leftovers::unfinished_withdrawal(inputs, &rotation.secret_id, rotation.from, achieved) {
-        Some(withdrawal) => withdrawal,
-        None => unfinished_erasure(inputs, rotation, achieved)?,
-    };
+    let part =
+        match leftovers::unfinished_withdrawal(inputs, &rotation.secret_id, VersionScope::One(rotation.from), achieved)
+        {
+            Some(withdrawal) => withdrawal,
+            None => unfinished_erasure(inputs, rotation, achieved)?,
+        };
     // With a single part, `combine` just puts `achieved` in front of its progress text.
     Verdict::combine(achieved, vec![part])
 }

@@ -50,7 +50,12 @@ fn judged(change: &Change, view: &ClusterView, has_stalled: bool) -> Verdict {
 }
 
 fn revocation() -> Change {
-    Change::Erasure { secret_id: "x".into(), secret_name: "db".into(), version: 0, order: 0 }
+    Change::Erasure {
+        secret_id: "x".into(),
+        secret_name: "db".into(),
+        version: wardroom_api::VersionScope::All,
+        order: 0,
+    }
 }
 
 /// Adds a rotation from v1 to v2, and returns its change.

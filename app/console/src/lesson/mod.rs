@@ -74,7 +74,7 @@ pub fn first_unfinished(finished: &BTreeSet<String>) -> OpenedLesson {
 
 /// Returns the built-in lesson with this number, starting at 1.
 pub fn by_number(number: usize) -> Option<Lesson> {
-    if (1..=LESSONS.len()).contains(&number) { Some(read_built_in(number - 1)) } else { None }
+    (1..=LESSONS.len()).contains(&number).then(|| read_built_in(number - 1))
 }
 
 /// Returns the table of built-in lessons with the user's progress, as both the console and the command line show it.

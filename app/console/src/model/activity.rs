@@ -278,10 +278,7 @@ fn slot_key(task: &Task) -> (&str, &str) {
 /// Returns the counts for an hour without events. The minutes before `since_ms` are unknown, so they are `None`.
 fn zero_counts_since(since_ms: i64, now_ms: i64) -> CountsPerMinute {
     let observed_minutes = usize::try_from(now_ms.saturating_sub(since_ms) / MINUTE_MS).unwrap_or(0);
-    (0..MINUTES_PER_HOUR)
-        .rev()
-        .map(|minutes_ago| if minutes_ago <= observed_minutes { Some(0) } else { None })
-        .collect()
+    (0..MINUTES_PER_HOUR).rev().map(|minutes_ago| (minutes_ago <= observed_minutes).then_some(0)).collect()
 }
 
 #[cfg(test)]

@@ -133,10 +133,7 @@ impl Term {
         // A pattern matches any part of a text, so a trailing `*`, as in `db_*`, is redundant.
         let patterns = value.split('|').filter(|pattern| !pattern.is_empty());
         let alternatives: Vec<String> = patterns.map(|pattern| pattern.trim_end_matches('*').to_lowercase()).collect();
-        if alternatives.is_empty() {
-            return None;
-        }
-        Some(Self { negated, field, alternatives })
+        (!alternatives.is_empty()).then_some(Self { negated, field, alternatives })
     }
 }
 

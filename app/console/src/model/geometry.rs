@@ -79,7 +79,7 @@ impl Viewport {
     pub fn heading_at(&self, position: Position) -> Option<usize> {
         let heading = self.columns.headings.iter().find(|heading| heading.x.contains(&position.x))?;
         // The headings are on the line above the rows.
-        if position.y + 1 == self.area.y { Some(heading.column) } else { None }
+        (position.y + 1 == self.area.y).then_some(heading.column)
     }
 
     /// Returns the row that is drawn at this position of the screen.
@@ -88,7 +88,7 @@ impl Viewport {
             return None;
         }
         let row = *self.lines.get(usize::from(position.y - self.area.y))?;
-        if row == NO_ROW { None } else { Some(row) }
+        (row != NO_ROW).then_some(row)
     }
 }
 

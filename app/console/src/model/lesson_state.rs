@@ -83,7 +83,7 @@ impl Model {
     /// The lesson, unless the user has hidden it.
     pub fn visible_lesson(&self) -> Option<&LessonState> {
         let lesson_state = self.lesson_state.as_deref()?;
-        if lesson_state.is_hidden { None } else { Some(lesson_state) }
+        (!lesson_state.is_hidden).then_some(lesson_state)
     }
 
     /// Whether a change at this Raft index was made before the current lesson began.
@@ -101,6 +101,6 @@ impl Model {
     /// When the lesson presses its next key, if it is demonstrating a goal.
     pub fn next_lesson_key_ms(&self) -> Option<i64> {
         let lesson_state = self.lesson_state.as_ref()?;
-        if lesson_state.pending_keys.is_empty() { None } else { Some(lesson_state.next_key_at_ms) }
+        (!lesson_state.pending_keys.is_empty()).then_some(lesson_state.next_key_at_ms)
     }
 }

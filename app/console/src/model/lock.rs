@@ -77,10 +77,8 @@ impl UnlockScreen {
     /// Returns how many shares of a split unlock key the manager has and needs. `None` until it has received one.
     pub fn shares(&self) -> Option<Shares> {
         let status = self.status.as_ref()?;
-        if status.shares_need == 0 || status.shares_have == 0 {
-            return None;
-        }
-        Some(Shares { have: status.shares_have, need: status.shares_need })
+        (status.shares_need > 0 && status.shares_have > 0)
+            .then_some(Shares { have: status.shares_have, need: status.shares_need })
     }
 
     pub fn is_sending(&self) -> bool {

@@ -364,7 +364,7 @@ impl Model {
         let latest = self.messages.back()?;
         let is_dismissed = latest.level != Level::Bad && latest.at_ms < self.opened_ms;
         let has_timed_out = self.now_ms.saturating_sub(latest.at_ms) >= MESSAGE_VISIBLE_MS;
-        if is_dismissed || has_timed_out { None } else { Some(latest) }
+        (!is_dismissed && !has_timed_out).then_some(latest)
     }
 
     /// Tells the user why this session cannot change the cluster. Call it only if [`Self::is_read_only`] is true.
@@ -486,7 +486,7 @@ impl Model {
     pub fn next_change_ms(&self, now_ms: i64) -> Option<i64> {
         if let Some(unlock_screen) = &self.lock {
             let must_wait_to_retry = unlock_screen.retry_at_ms > 0;
-            return if must_wait_to_retry { Some(unlock_screen.retry_at_ms.max(now_ms)) } else { None };
+            return must_wait_to_retry.then(|| unlock_screen.retry_at_ms.max(now_ms));
         }
         if matches!(self.link, Link::Connecting(_)) {
             return None;

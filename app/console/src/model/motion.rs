@@ -99,7 +99,7 @@ impl Motions {
     /// Returns the progress of an animation, or `None` if it is not running.
     pub fn progress(&self, motion: &Motion, now_ms: i64) -> Option<Progress> {
         let elapsed_ms = now_ms.saturating_sub(*self.started_ms.get(motion)?);
-        if (0..DURATION_MS).contains(&elapsed_ms) { Some(Progress { elapsed_ms }) } else { None }
+        (0..DURATION_MS).contains(&elapsed_ms).then_some(Progress { elapsed_ms })
     }
 
     /// Forgets the motions that have ended.

@@ -27,9 +27,8 @@ pub struct OperationPage {
     pub overview: Option<Overview>,
     /// When the displayed description of the plan (`overview`) last changed.
     pub plan_shown_at_ms: i64,
-    /// The background job that is computing a plan, if any. The flag is set if the form has changed since the job
-    /// began, which makes its result outdated.
-    pub planning: Option<(RequestId, bool)>,
+    /// The background job that is computing a plan, if any.
+    pub planning: Option<PlanningJob>,
     /// What a command has printed before it failed.
     pub failure_output: Vec<Text>,
     /// The lookup of the path that the user has typed last.
@@ -108,6 +107,13 @@ pub enum Editing {
 pub struct UnmarkedPaste {
     pub at_ms: i64,
     pub has_line_end: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct PlanningJob {
+    pub id: RequestId,
+    /// Whether the form has changed since the job began, which makes its result outdated.
+    pub has_input_changed: bool,
 }
 
 impl OperationPage {

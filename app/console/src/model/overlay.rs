@@ -140,7 +140,7 @@ const LENGTH_MAX: usize = 1024;
 pub fn validate_token(text: Option<Confidential>) -> Option<Confidential> {
     let text = text?;
     let is_valid = (1..=LENGTH_MAX).contains(&text.bytes.len()) && text.bytes.iter().all(u8::is_ascii_graphic);
-    if is_valid { Some(text) } else { None }
+    is_valid.then_some(text)
 }
 
 /// Splits a token or key into lines of at most `width` columns, after a dash where possible.

@@ -118,7 +118,7 @@ impl Page {
         let mut form = Form::default();
         let command = form.add(line("Command", text));
         let reads_input = text.split(' ').any(|arg| arg == "-");
-        let input = if reads_input { Some(form.add(hidden("Input"))) } else { None };
+        let input = reads_input.then(|| form.add(hidden("Input")));
         // The focus starts after the command, so that `y` confirms the command instead of being typed into it.
         form.focus = 1;
         Self::new(form, move |form| shlex::split(command.text(form)).unwrap_or_default())
@@ -177,7 +177,7 @@ impl Page {
             None => self.secret_field?,
         };
         let secret = field.secret(&self.form);
-        if secret.is_empty() { None } else { Some(Confidential::new(secret.copy())) }
+        (!secret.is_empty()).then(|| Confidential::new(secret.copy()))
     }
 
     /// Pastes text into the focused field.
@@ -243,7 +243,7 @@ impl Page {
     /// The field for the value of a secret, if it is visible.
     pub fn value_field(&self) -> Option<FieldRef<Hidden>> {
         let field = self.secret_field?;
-        if field.is_visible(&self.form) { Some(field) } else { None }
+        field.is_visible(&self.form).then_some(field)
     }
 
     /// Returns the title to show while there is no plan. If the page applies to a single object, its name is appended,
@@ -268,7 +268,7 @@ impl Page {
     /// Returns the fields for a new passphrase, if the form has them and they are visible.
     pub fn passphrase(&self) -> Option<PassphraseFields> {
         let fields = self.passphrase?;
-        if fields.first.is_visible(&self.form) { Some(fields) } else { None }
+        fields.first.is_visible(&self.form).then_some(fields)
     }
 
     /// Returns the commands that the form currently describes, one per object, as arguments without the program's name.

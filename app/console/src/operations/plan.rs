@@ -49,9 +49,7 @@ impl CombinedPlan {
         };
 
         let has_plans = !plans.is_empty();
-        let no_name_to_confirm = "";
-        let mut plan = Plan::joined(plans, operation.command.noun)
-            .unwrap_or_else(|| Plan::new(title, "run it", no_name_to_confirm));
+        let mut plan = Plan::joined(plans, operation.command.noun).unwrap_or_else(|| Plan::new(title, "run it", ""));
         // The dry run does not get the secret value from the form, so the plan could not check it.
         if operation.reads_input {
             plan.lacks_value = true;
@@ -85,13 +83,7 @@ impl CombinedPlan {
         let mut plan = Plan::new(title, verb, "");
         plan.step(PlanAction::Unspecified, operation.command.path(), operation.command.help);
         plan.lacks_value = operation.reads_input;
-        let no_plan_to_compare = None;
-        Self {
-            plan,
-            stage_after_confirmation: Stage::Run(no_plan_to_compare),
-            skipped_requests: BTreeSet::new(),
-            versions: None,
-        }
+        Self { plan, stage_after_confirmation: Stage::Run(None), skipped_requests: BTreeSet::new(), versions: None }
     }
 
     /// The name that the user types to confirm the change. For a version of a secret, such as `db@2`, that is the

@@ -142,7 +142,7 @@ impl<'a, T: ?Sized> Targets<'a, T> {
     pub fn common_value<V: PartialEq>(&self, value: impl Fn(&T) -> V) -> Option<V> {
         let first_value = value(self.first());
         let is_common = self.iter().skip(1).all(|object| value(object) == first_value);
-        if is_common { Some(first_value) } else { None }
+        is_common.then_some(first_value)
     }
 }
 

@@ -7,7 +7,7 @@ use wardroom_view::format;
 use wardroom_view::order::Natural;
 
 use crate::theme::Tone;
-use crate::widgets::{Text, dim, plain, styled};
+use crate::widgets::{Text, plain, styled};
 
 /// The content of one column in one row.
 ///
@@ -49,11 +49,6 @@ impl Cell {
         }
     }
 
-    /// Replaces an empty cell with a dash.
-    pub fn or_dash(self) -> Self {
-        if self.text.width() == 0 { dim("-").into() } else { self }
-    }
-
     /// Puts a symbol in front of the text.
     pub fn with_symbol(self, symbol: Text) -> Self {
         Self { text: symbol + " ".into() + self.text, ..self }
@@ -84,7 +79,7 @@ impl Text {
     /// Turns the text into a cell that sorts by this time, earliest first. If the time is 0, the cell sorts by its
     /// text.
     pub fn by_time(self, at_ms: i64) -> Cell {
-        let value = if at_ms == 0 { None } else { Some(at_ms) };
+        let value = (at_ms != 0).then_some(at_ms);
         Cell { text: self, sort_value: value }
     }
 

@@ -102,14 +102,14 @@ pub fn destination(model: &Model) -> Option<Destination> {
 /// Returns the command that solves the selected problem, or shows more about it.
 pub fn fix(model: &Model) -> Option<String> {
     let command = (selected_description(model).fix)(model, &current(model))?;
-    if command.is_empty() { None } else { Some(command) }
+    (!command.is_empty()).then_some(command)
 }
 
 /// Returns the command that fixes the problem (finding) in the selected row. Returns `None` if the finding covers
 /// several objects, because no single command fixes them all.
 pub fn fix_of_finding(_: &Model, row: &Selection<'_>) -> Option<String> {
     let finding = row.finding?;
-    if finding.is_summary() { None } else { Some(finding.command.clone()) }
+    (!finding.is_summary()).then(|| finding.command.clone())
 }
 
 /// Returns the problem (finding) that the mute key would silence, or `None` if the cluster does not support muting.

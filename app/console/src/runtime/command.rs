@@ -62,8 +62,7 @@ async fn check_and_run(
     if let Stage::RunAll(confirmed_bases) = &job.stage {
         let planning_job = Job { requests: job.requests.clone(), input: job.input.clone(), stage: Stage::Plan };
         let mut plans = Vec::new();
-        let ignore_progress = |_: &str| {};
-        for transcript in Box::pin(run_all(planning_job, client, target.clone(), ignore_progress)).await {
+        for transcript in Box::pin(run_all(planning_job, client, target.clone(), |_: &str| {})).await {
             if transcript.error.as_ref().is_some_and(is_cluster_unavailable) {
                 return vec![transcript];
             }

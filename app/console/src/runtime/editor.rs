@@ -60,7 +60,7 @@ fn find_dir_in_memory() -> Option<PathBuf> {
         return Some(runtime_dir);
     }
     let shared_memory = PathBuf::from("/dev/shm");
-    if is_in_memory(&shared_memory) { Some(shared_memory) } else { None }
+    is_in_memory(&shared_memory).then_some(shared_memory)
 }
 
 /// Returns the editor's program and arguments from `VISUAL` or `EDITOR`. If neither is set, the editor is `vi`.

@@ -282,7 +282,7 @@ impl<'a, S: Screen> EventLoop<'a, S> {
 
     /// Returns when to redraw for a change that was not caused by a key, or `None` if no such redraw is pending.
     fn next_frame(&self) -> Option<Instant> {
-        if self.model.dirty == Dirty::Background { Some(self.last_frame_at + self.background_pause()) } else { None }
+        (self.model.dirty == Dirty::Background).then(|| self.last_frame_at + self.background_pause())
     }
 
     /// Returns the next time at which an age or a countdown on the screen changes.

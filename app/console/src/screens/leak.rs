@@ -176,8 +176,7 @@ fn explain_unfinished_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>
         // A row without a step shows a follow-up job for the operator, such as deleting backups.
         let Some(job) = &row.remainder else { return Vec::new() };
         let mut lines = wrap_styled(&job.reason, width, Tone::Plain);
-        let restart_count = 0;
-        lines.extend([Text::default(), fix_line(restart_count, &job.command)]);
+        lines.extend([Text::default(), fix_line(0, &job.command)]);
         return lines;
     };
 

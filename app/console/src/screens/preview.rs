@@ -43,7 +43,7 @@ pub fn area_below_lists(canvas: &Canvas<'_>, area: Rect, model: &Model) -> Optio
         return None;
     }
     let free_area = free_space(canvas, area);
-    if free_area.height >= MIN_HEIGHT { Some(free_area) } else { None }
+    (free_area.height >= MIN_HEIGHT).then_some(free_area)
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {

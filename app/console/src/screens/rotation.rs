@@ -215,8 +215,7 @@ pub fn progress_bar(model: &Model, rotation: &Rotation, width: u16) -> Text {
 
     let status = lists::services::tasks::rotation_state(rotation);
     let Status { tone, label: phase_label, .. } = status;
-    let all_services = None;
-    let TaskCount { updated, total } = count_tasks(model, rotation, all_services);
+    let TaskCount { updated, total } = count_tasks(model, rotation, None);
     if total == 0 {
         return status.text() + dim(format!(", {}", lists::services::tasks::no_tasks_note(rotation)));
     }

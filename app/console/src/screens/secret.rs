@@ -256,7 +256,7 @@ fn recent_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation
     let rotation = model.cluster.rotation_of_secret(&secret.id)?;
     let is_recent = model.now_ms.saturating_sub(rotation.finished_at_ms) < FINISHED_ROTATION_VISIBLE_MS;
     let had_effects = !rotation.services.is_empty() || rotation.erases_old;
-    if rotations::is_running(rotation) || (is_recent && had_effects) { Some(rotation) } else { None }
+    (rotations::is_running(rotation) || (is_recent && had_effects)).then_some(rotation)
 }
 
 /// The height of a rotation's section on the page of a secret.

@@ -14,6 +14,7 @@ use super::fixture::{NOW, cluster};
 use crate::effect::{Effect, RequestId};
 use crate::input::Key;
 use crate::keymap;
+use crate::model::operation::PlanningJob;
 use crate::model::{Link, Model, Rebuild};
 use crate::msg::Msg;
 use crate::operations::{Call, Job, Request, Response};
@@ -119,7 +120,9 @@ impl Play {
     /// Answers the request for a plan, if the page waits for one. The plans of the real commands are tested with a real
     /// cluster, in `tests/console`.
     pub fn plan(&mut self) {
-        while let Some((request_id, _)) = self.model.operation.as_ref().and_then(|page| page.planning) {
+        while let Some(PlanningJob { id: request_id, .. }) =
+            self.model.operation.as_ref().and_then(|page| page.planning)
+        {
             let plans = self.last_job().1.requests.iter().map(|request| sample_plan(request, &self.model.cluster));
             let transcripts = plans.map(|plan| Transcript { plans: vec![plan], ..Transcript::default() }).collect();
             self.send(Msg::JobFinished(request_id, transcripts));

@@ -3,6 +3,7 @@
 use super::play::sized;
 use super::steps::{on, on_sized};
 use crate::model::ScreenId;
+use crate::model::operation::PlanningJob;
 use crate::theme::Theme;
 
 #[test]
@@ -29,7 +30,8 @@ fn a_reason_is_never_cut() {
     let mut console = on(ScreenId::Nodes);
     console.last_row().act("promote or demote");
     // The script has already answered the request for a plan.
-    console.model.operation.as_mut().unwrap().planning = Some((console.last_job().0, false));
+    console.model.operation.as_mut().unwrap().planning =
+        Some(PlanningJob { id: console.last_job().0, has_input_changed: false });
     console.fail(wardroom_api::CallError::Precondition(reason.into()));
     let screen = console.screen().replace(['\n'], " ");
     let words: Vec<&str> = screen.split_whitespace().collect();

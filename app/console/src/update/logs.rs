@@ -64,7 +64,7 @@ fn needed_subject(model: &Model) -> Option<Subject> {
         return Some(Subject::Screen(model.screen().clone()));
     }
     let task_ids = recently_failed_tasks(model);
-    if task_ids.is_empty() { None } else { Some(Subject::Failures(task_ids)) }
+    (!task_ids.is_empty()).then_some(Subject::Failures(task_ids))
 }
 
 /// Returns the ids of the recently failed tasks of the services that the current screen shows in detail. The screen of

@@ -89,7 +89,7 @@ fn is_paste(model: &Model, text: &[Key]) -> bool {
 fn recent_paste(model: &Model) -> Option<UnmarkedPaste> {
     let paste = model.unmarked_paste?;
     let age_ms = model.now_ms.saturating_sub(paste.at_ms);
-    if (0..PASTE_CHUNK_GAP_MS).contains(&age_ms) { Some(paste) } else { None }
+    (0..PASTE_CHUNK_GAP_MS).contains(&age_ms).then_some(paste)
 }
 
 /// Whether the keys start by opening the command line or the filter, possibly after a digit that switches the screen.

@@ -54,8 +54,7 @@ fn rebuild_list(model: &mut Model, id: ListId, follows_default_row: bool) {
     let list = model.history.current_mut().lists.remove(&id).unwrap_or_default();
     let was_at_top = list.position().is_none_or(|position| position == 0);
     let selects_default_row = list.selected.is_none() || follows_default_row;
-    let no_row_limit = usize::MAX;
-    let mut list = filtering::rebuild_list(model, id, list, no_row_limit);
+    let mut list = filtering::rebuild_list(model, id, list, usize::MAX);
 
     if selects_default_row && let Some(default_key) = (description.initial_row)(model) {
         list.select(&default_key);

@@ -230,8 +230,7 @@ pub fn show_details(model: &mut Model) {
     }
     if model.focused_list() == ListId::Configs {
         let title = selection::name(model).unwrap_or_default();
-        let no_line_limit = usize::MAX;
-        let lines = lists::secrets::secret::config_lines(model, no_line_limit);
+        let lines = lists::secrets::secret::config_lines(model, usize::MAX);
         return show_page(model, title, lines);
     }
     if let Some(details) = selection::details(model).map(Details::expanded) {

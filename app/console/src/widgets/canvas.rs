@@ -190,14 +190,12 @@ impl<'a, G> Canvas<'a, G> {
     /// Draws the heading of a section in the first row of `area`: the title, a horizontal line, and the note at the
     /// right end. Returns the area below the heading.
     pub fn section(&mut self, area: Rect, title: impl Into<SafeText>, note: Text) -> Rect {
-        let has_focus = false;
-        self.focusable_section(area, strong(title), note, has_focus)
+        self.focusable_section(area, strong(title), note, false)
     }
 
     /// Like [`Self::section`], but for a section that always has the focus.
     pub fn focused_section(&mut self, area: Rect, title: impl Into<SafeText>, note: Text) -> Rect {
-        let has_focus = true;
-        self.focusable_section(area, strong(title), note, has_focus)
+        self.focusable_section(area, strong(title), note, true)
     }
 
     /// Like [`Self::section`], but puts a marker into the left margin if the section has the focus. The caller styles

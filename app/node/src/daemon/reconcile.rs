@@ -145,9 +145,8 @@ impl Supervisor {
         }
         let Some(keys) = member.keys.clone() else {
             let tls = member.tls.clone();
-            let promotion_files = None;
             match self.environment.dependencies(&self.state_dir) {
-                Ok(dependencies) => request_keys(member, tls, promotion_files, dependencies),
+                Ok(dependencies) => request_keys(member, tls, None, dependencies),
                 Err(report) => retry_manager_later(member, report),
             }
             return;

@@ -36,8 +36,7 @@ pub struct SelfTestContext {
 /// Returns the failures as key-value pairs, which the agent reports to the managers. Containers are not tested, because
 /// Docker may still be starting.
 pub async fn run_at_start(service_paths: PathBuf) -> BTreeMap<String, String> {
-    let container_engine = None;
-    let test = SelfTest::run(OWN_EXECUTABLE.into(), Some(service_paths), container_engine).await;
+    let test = SelfTest::run(OWN_EXECUTABLE.into(), Some(service_paths), None).await;
     for trial in test.trials.iter().filter(|trial| !trial.problem.is_empty()) {
         tracing::warn!("this node cannot {}: {}", trial.ability().action(), trial.problem);
     }

@@ -337,8 +337,7 @@ impl Supervisor {
                 ..base_status.with_node(manifest, MembershipState::Locked, *certificate_not_after_ms)
             },
             Node::Broken { manifest, reason } => {
-                let unknown_expiry_ms = 0;
-                base_status.with_node(manifest, MembershipState::Error(reason.clone()), unknown_expiry_ms)
+                base_status.with_node(manifest, MembershipState::Error(reason.clone()), 0)
             }
         }
     }

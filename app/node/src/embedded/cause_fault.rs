@@ -204,7 +204,7 @@ fn leading_term(node: &ClusterNode) -> Option<u64> {
     let manager = node.router.manager()?;
     let receiver = manager.leadership();
     let leadership = receiver.borrow();
-    if leadership.leads_here { Some(leadership.term) } else { None }
+    leadership.leads_here.then_some(leadership.term)
 }
 
 /// Refuses a fault that makes no sense in the node's current state. The error lists the faults that do.

@@ -355,8 +355,7 @@ impl Cluster {
     }
 
     fn bind_socket(&self, path: &Path) -> Result<Socket, Report> {
-        let group = None;
-        socket::bind(path, group).map_err(|error| cannot_write(&self.dir.dir, &error))
+        socket::bind(path, None).map_err(|error| cannot_write(&self.dir.dir, &error))
     }
 
     /// Implements `wardroom swarm lock` for all managers. The workers are stopped too, which ends their tasks.

@@ -37,6 +37,5 @@ async fn connect(queue: mpsc::Sender<LocalConnection>, address: String) -> Resul
 /// Returns the client's end and the server's end of a new connection.
 fn socket_pair() -> io::Result<(UnixStream, LocalConnection)> {
     let (client_end, server_end) = UnixStream::pair()?;
-    let allowed_group = None;
-    Ok((client_end, LocalConnection::unix(server_end, allowed_group)?))
+    Ok((client_end, LocalConnection::unix(server_end, None)?))
 }

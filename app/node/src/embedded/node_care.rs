@@ -64,8 +64,7 @@ pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &LockedManag
         while let Some((epoch, key)) = find_stored_key(&manager, &untried_epochs) {
             untried_epochs.retain(|other| *other != epoch);
             let method = "with the key that the other managers store";
-            let wrong_keys = 0;
-            if let Err(refusal) = locks.unlock_managers(key, system_actor(), method, wrong_keys).await {
+            if let Err(refusal) = locks.unlock_managers(key, system_actor(), method, 0).await {
                 tracing::error!(%refusal, epoch, "a manager that uses an earlier unlock key could not be started");
             }
         }
@@ -97,7 +96,7 @@ pub async fn replace_refused_certificate(
     let (identity, old_certificate) = NodeFiles::identity(&identity_dir).map_err(|error| to_report(&error))?;
     // An earlier release could crash during a promotion and leave a worker with a manager's certificate. Pass `None` in
     // that case, which makes the issuer replace the certificate.
-    let old_certificate = if identity.role == CertificateRole::Worker { Some(&old_certificate) } else { None };
+    let old_certificate = (identity.role == CertificateRole::Worker).then_some(&old_certificate);
 
     let now_ms = worker.environment.clock.now_ms();
     let random = &*worker.environment.random;

@@ -90,7 +90,7 @@ impl OpenManagerKeys {
         let key = SecretBytes::new(files.key.expose().to_vec());
 
         let dek = self.keyring.dek();
-        let encrypt_with = if self.has_autolock() { Some(&*dek) } else { None };
+        let encrypt_with = self.has_autolock().then_some(&*dek);
         if let Err(error) = self.store.rewrite_node_key(&key, encrypt_with) {
             // The node can run anyway, and the manager's key rotation tries again.
             tracing::error!(
@@ -106,7 +106,7 @@ impl OpenManagerKeys {
     pub fn save_node_files(&self, files: &NodeFiles) -> Result<(), FilesError> {
         let mut node_key = self.store.lock_node_key();
         let dek = self.keyring.dek();
-        let encrypt_with = if self.has_autolock() { Some(&*dek) } else { None };
+        let encrypt_with = self.has_autolock().then_some(&*dek);
         files.save(&self.store.identity_dir, &self.store.key_storage(encrypt_with))?;
         *node_key = Some(SecretBytes::new(files.key.expose().to_vec()));
         self.store.publish_key_exposure();

@@ -104,8 +104,7 @@ impl ControlRouter {
 
     /// Adds the node's manager, which has just started. It gets no calls until [`Self::enable_calls`].
     pub fn add_manager(&self, manager: &Manager) {
-        let routes = None;
-        self.replace_entry(Some(manager.clone()), routes);
+        self.replace_entry(Some(manager.clone()), None);
     }
 
     /// Routes calls to the node's manager from now on. Does nothing if calls are already enabled.

@@ -150,8 +150,7 @@ async fn serve_docker(
 /// Returns a client for this machine's container engine, if that is configured with a unix socket.
 fn find_local_engine() -> Option<wardroom_engine::Engine> {
     let path = LocalEngine::from_environment().socket()?;
-    let no_environment_variables = |_: &str| None;
-    wardroom_engine::Engine::find(&EngineHost::Socket(path), &no_environment_variables).ok()
+    wardroom_engine::Engine::find(&EngineHost::Socket(path), &|_: &str| None).ok()
 }
 
 /// Opens an in-memory connection to wardroom's API, in the name of `user`.
@@ -162,10 +161,7 @@ async fn connect_in_memory(
     let (client_end, server_end) = tokio::io::duplex(PIPE_BYTES);
     match api_queue.send(LocalConnection { stream: Box::new(server_end), user }).await {
         Ok(()) => Ok(client_end),
-        Err(_closed) => {
-            let no_hint = "";
-            Err(ConnectFailure::new("the cluster", "the cluster has stopped", no_hint))
-        }
+        Err(_closed) => Err(ConnectFailure::new("the cluster", "the cluster has stopped", "")),
     }
 }
 

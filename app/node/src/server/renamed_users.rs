@@ -59,7 +59,7 @@ pub async fn keep_uids_recorded(replica: Replica, manager_dir: PathBuf) {
     loop {
         let changed_names = replica.read(|state| {
             let accounts = &state.teams().unix_users;
-            if accounts.keys().eq(&recorded_names) { None } else { Some(accounts.keys().cloned().collect()) }
+            (!accounts.keys().eq(&recorded_names)).then(|| accounts.keys().cloned().collect())
         });
         if let Some(names) = changed_names {
             recorded_names = names;

@@ -236,8 +236,7 @@ impl<R: Send + 'static> Lock for LockService<R> {
         let actor = actor_without_role(&request).unwrap_or_else(system_actor);
         let key = SecretBytes::new(request.into_inner().key.unwrap_or_default().take());
 
-        let audit_prefix = "";
-        let result = self.locks.unlock(&key, actor.clone(), audit_prefix).await;
+        let result = self.locks.unlock(&key, actor.clone(), "").await;
         let status = self.locks.status(&self.router);
         if let Err(refusal) = result {
             tracing::warn!(by = actor.name, reason = refusal.text, "an unlock attempt failed");

@@ -446,7 +446,7 @@ fn lines_until_closing_quote(value: &str, later_lines: &[&[u8]]) -> Option<usize
     // belongs to another variable, as in `B="x"`.
     let line = later_lines[index].trim_ascii_end();
     let closes_value = line.iter().position(|byte| *byte == quote) == Some(line.len() - 1);
-    if closes_value { Some(index + 1) } else { None }
+    closes_value.then(|| index + 1)
 }
 
 /// Returns a warning if the value has quotes, a comment or trailing spaces. Most programs would remove those, but in an

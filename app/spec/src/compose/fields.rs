@@ -91,7 +91,7 @@ impl<'a, 'p> Fields<'a, 'p> {
     /// Returns `None` if the key is missing or its value is null.
     pub fn take(&mut self, key: &'static str) -> Option<&'a Node> {
         let node = &self.take_entry(key)?.node;
-        if node.is_null() { None } else { Some(node) }
+        (!node.is_null()).then_some(node)
     }
 
     /// Like `take`, but returns the whole entry, even if its value is null.

@@ -54,7 +54,7 @@ pub fn read_as_octal(node: &Node, subject: &str, max_mode: u32, problems: &mut P
 
 fn parse_mode(text: &str, radix: u32, max_mode: u32) -> Option<u32> {
     let mode = u32::from_str_radix(text, radix).ok()?;
-    if mode <= max_mode { Some(mode) } else { None }
+    (mode <= max_mode).then_some(mode)
 }
 
 /// Whether someone would choose this mode on purpose: the owner can read, and neither the group nor others have more

@@ -74,8 +74,7 @@ fn interpolate_scalar(
 
     let charging_lookup: Lookup<'_> = &|name| budget.lookup_and_charge(name, lookup);
     let mut expander = Expander { remaining: &scalar.text, location, lookup: charging_lookup, problems };
-    let depth = 0;
-    let result = expander.expand_text(depth);
+    let result = expander.expand_text(0);
     if budget.is_exceeded() {
         problems.refuse(location, InsertionBudget::EXCEEDED_MESSAGE);
         return scalar;

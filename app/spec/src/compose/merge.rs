@@ -31,8 +31,7 @@ pub fn merge(files: Vec<Node>, problems: &mut Problems) -> Option<Node> {
     let mut files = files.into_iter();
     let mut merged = files.next()?;
     for file in files {
-        let root_path = [];
-        merged = merge_nodes(merged, file, &root_path, problems);
+        merged = merge_nodes(merged, file, &[], problems);
     }
     Some(remove_directives(merged))
 }

@@ -174,8 +174,7 @@ impl<'t> TreeBuilder<'t, '_> {
                 }
                 Event::Nothing | Event::StreamStart | Event::DocumentStart(_) | Event::DocumentEnd => {}
                 event => {
-                    let depth = 0;
-                    let (node, _size) = self.read_node(event, location, depth)?;
+                    let (node, _size) = self.read_node(event, location, 0)?;
                     root = Some(node);
                 }
             }

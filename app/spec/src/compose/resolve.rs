@@ -90,7 +90,7 @@ fn resolve_declared_network(
         name: name_in_cluster(&reference.key, name.as_ref(), is_external, stack),
         aliases,
         // `own` holds the settings with which the cluster creates the network.
-        own: if is_external { None } else { Some(network) },
+        own: (!is_external).then_some(network),
         ..reference.settings
     }
 }

@@ -15,9 +15,6 @@ use super::write_yaml::{MapBuilder, map_node, plain_node, text_list_node, text_n
 use super::yaml_tree::{Entry, Node, Value};
 use crate::setting_text;
 
-/// The path prefix of the keys that are directly in an object's map, and not in a nested one.
-const NO_PREFIX: &str = "";
-
 /// Lists the keys that may appear in the YAML map for an object of type `O`, and says how each is treated. Keys of
 /// nested maps are written as paths, such as `deploy.mode`.
 pub struct KeyTable<O: 'static> {
@@ -37,13 +34,13 @@ impl<O> KeyTable<O> {
     /// Reads the settings in `fields`, and in the maps nested in it, into `object`. Afterwards the caller may take
     /// further keys itself, and must then call [`KeyTable::check_remaining`].
     pub fn read_settings(&self, fields: &mut Fields<'_, '_>, object: &mut O) {
-        self.read_settings_below(NO_PREFIX, fields, object);
+        self.read_settings_below("", fields, object);
     }
 
     /// Finishes reading an object's map. Warns about the keys that wardroom ignores, and reports an error for any other
     /// key that has not been read.
     pub fn check_remaining(&self, fields: Fields<'_, '_>) {
-        self.check_remaining_below(NO_PREFIX, fields);
+        self.check_remaining_below("", fields);
     }
 
     /// Reads the settings whose paths start with `prefix` into `object`. `fields` is the map at that path, and `prefix`

@@ -136,7 +136,7 @@ pub fn source_error(source: &str, cause: impl Display) -> String {
 pub fn cause_at_source(text: &str) -> Option<&str> {
     let (source, cause) = text.strip_prefix("source ")?.split_once(": ")?;
     // A source's name has no spaces. With one, this is another sentence that happens to contain a colon.
-    if source.contains(' ') { None } else { Some(cause) }
+    (!source.contains(' ')).then_some(cause)
 }
 
 /// Returns whether a manager refused the call because it is not the leader. Such a call has changed nothing.

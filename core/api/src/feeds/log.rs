@@ -54,7 +54,7 @@ impl LogFeed {
                 // "Not found" after we have already received lines means that the service or task was removed. That is
                 // the normal end of its log, not an error.
                 let was_removed = error.kind() == CallKind::NotFound && !self.last_line_by_task.is_empty();
-                return if was_removed { None } else { Some(Err(error)) };
+                return (!was_removed).then_some(Err(error));
             }
         }
     }

@@ -51,23 +51,26 @@ enum Stage {
 impl WatchFeed {
     /// Watches all kinds of objects and the status of the managers. The first message is a snapshot.
     pub fn everything(client: Client) -> Self {
-        let all_kinds = &[];
-        let with_managers = true;
-        Self::new(client, all_kinds, with_managers)
+        Self::new(client, &[]).with_managers()
     }
 
-    /// Watches objects of these kinds, or of all kinds if the list is empty. With `with_managers`, it also watches the
-    /// status of the managers. The first message is a snapshot.
-    pub fn new(client: Client, kinds: &[Kind], with_managers: bool) -> Self {
+    /// Watches objects of these kinds, or of all kinds if the list is empty. The first message is a snapshot.
+    pub fn new(client: Client, kinds: &[Kind]) -> Self {
         Self {
             client,
             kinds: kinds.iter().map(|&kind| kind.into()).collect(),
-            with_managers,
+            with_managers: false,
             summary_first: false,
             resume_index: 0,
             backoff: BACKOFF,
             stage: Stage::Idle,
         }
+    }
+
+    /// Also watches the status of the managers.
+    #[must_use]
+    pub fn with_managers(self) -> Self {
+        Self { with_managers: true, ..self }
     }
 
     /// Asks for a summary instead of a full snapshot if there are many secrets, so that the first message arrives

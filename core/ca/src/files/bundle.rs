@@ -103,6 +103,14 @@ pub enum BundleError {
     Unwritable(BundleFault),
 }
 
+/// What to do if a bundle's file already exists.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum ExistingFile {
+    /// Fail with [`BundleError::Exists`].
+    Keep,
+    Replace,
+}
+
 impl Bundle {
     /// Formats the bundle as the text of its file. The text is secret, because it contains the private key.
     pub fn text(&self) -> Result<SecretBytes, BundleFault> {
@@ -173,10 +181,10 @@ impl Bundle {
     }
 
     /// Writes the file, readable by its owner only (0600). Durable on return. The file is written completely or not at
-    /// all. An existing file is kept unless `replace` is set.
-    pub fn write(&self, path: &Path, replace: bool) -> Result<(), BundleError> {
+    /// all.
+    pub fn write(&self, path: &Path, existing: ExistingFile) -> Result<(), BundleError> {
         let text = self.text().map_err(BundleError::Unwritable)?;
-        let write = if replace { durable_file::replace } else { durable_file::create };
+        let write = if existing == ExistingFile::Replace { durable_file::replace } else { durable_file::create };
         write(path, text.expose(), 0o600).map_err(|source| {
             let path = path.to_owned();
             match source.kind() {

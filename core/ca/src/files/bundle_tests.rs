@@ -44,7 +44,7 @@ fn assert_same(read: &Bundle, written: &Bundle) {
 fn a_bundle_survives_writing_and_reading() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ada.pem");
-    bundle("Ada Lovelace").write(&path, false).unwrap();
+    bundle("Ada Lovelace").write(&path, ExistingFile::Keep).unwrap();
     assert_same(&Bundle::read(&path).unwrap(), &bundle("Ada Lovelace"));
     assert_eq!(fs::metadata(&path).unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no temporary file is left");
@@ -79,11 +79,11 @@ fn line_ends_and_comments_are_ignored() {
 fn an_existing_file_is_only_replaced_on_request() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ada.pem");
-    bundle("ada").write(&path, false).unwrap();
-    let error = bundle("bob").write(&path, false).unwrap_err();
+    bundle("ada").write(&path, ExistingFile::Keep).unwrap();
+    let error = bundle("bob").write(&path, ExistingFile::Keep).unwrap_err();
     assert!(matches!(error, BundleError::Exists { .. }), "{error}");
     assert_eq!(Bundle::read(&path).unwrap().name, "ada");
-    bundle("bob").write(&path, true).unwrap();
+    bundle("bob").write(&path, ExistingFile::Replace).unwrap();
     assert_eq!(Bundle::read(&path).unwrap().name, "bob");
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1, "no temporary file is left");
 }
@@ -93,9 +93,9 @@ fn a_failed_write_leaves_no_copy_of_the_key() {
     let dir = tempfile::tempdir().unwrap();
     let taken = dir.path().join("taken");
     fs::create_dir(&taken).unwrap();
-    assert!(matches!(bundle("ada").write(&taken, true), Err(BundleError::Write { .. })));
+    assert!(matches!(bundle("ada").write(&taken, ExistingFile::Replace), Err(BundleError::Write { .. })));
     let missing = dir.path().join("no/such/ada.pem");
-    assert!(matches!(bundle("ada").write(&missing, false), Err(BundleError::Write { .. })));
+    assert!(matches!(bundle("ada").write(&missing, ExistingFile::Keep), Err(BundleError::Write { .. })));
     assert_eq!(fs::read_dir(dir.path()).unwrap().count(), 1);
 }
 
@@ -103,7 +103,7 @@ fn a_failed_write_leaves_no_copy_of_the_key() {
 fn a_file_readable_by_others_or_of_another_kind_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("ada.pem");
-    bundle("ada").write(&path, false).unwrap();
+    bundle("ada").write(&path, ExistingFile::Keep).unwrap();
     for mode in [0o640, 0o604, 0o620] {
         fs::set_permissions(&path, fs::Permissions::from_mode(mode)).unwrap();
         let error = Bundle::read(&path).err().unwrap();

@@ -58,8 +58,7 @@ pub(super) fn spec_as_sent(spec: &ServiceSpec) -> Value {
 /// policies.
 pub(super) fn spec_with_defaults(spec: &ServiceSpec) -> Value {
     let mut docker_json = spec_as_sent(spec);
-    let omitted_policies = [];
-    let complete_spec = to_docker(spec, &omitted_policies);
+    let complete_spec = to_docker(spec, &[]);
     for path in POLICIES {
         let mut policy = complete_spec.pointer(path).cloned().unwrap_or_default();
         if let Some(Value::Object(sent_fields)) = docker_json.pointer(path)
@@ -96,8 +95,7 @@ fn to_docker_with_saved_parts(spec: &ServiceSpec) -> Value {
 
 /// Converts Docker's spec into wardroom's and back. Two specs with the same meaning have the same normal form.
 fn normal_form(docker_json: &Value) -> Value {
-    let old_spec = None;
-    let mut spec = parse_spec(docker_json, old_spec);
+    let mut spec = parse_spec(docker_json, None);
     // The publish mode makes no difference, because wardroom publishes every port on the task's host.
     if let Some(run) = &mut spec.run {
         for port in &mut run.ports {

@@ -38,8 +38,7 @@ pub(super) async fn handle(request: &ApiRequest, client: &Client) -> ApiResult {
     // Events are found by comparing with the cluster's previous state, so wait for the initial state before responding.
     // Otherwise a change that the client makes right after the response starts could produce no event.
     let kinds = [Kind::Service, Kind::Secret, Kind::Node, Kind::Cluster];
-    let with_managers = false;
-    let mut feed = WatchFeed::new(client.clone(), &kinds, with_managers);
+    let mut feed = WatchFeed::new(client.clone(), &kinds);
     let mut objects = KnownActors::default();
     while !objects.has_snapshot {
         match feed.next_event().await {

@@ -22,8 +22,7 @@ pub(super) async fn of_task(request: &ApiRequest, reference: &str, client: &Clie
 
 /// Streams the output of all tasks of a service.
 pub(super) async fn of_service(request: &ApiRequest, service: &v1::Service, client: &Client) -> ApiResult {
-    let task_id = None;
-    stream_logs(request, service, task_id, client).await
+    stream_logs(request, service, None, client).await
 }
 
 /// Streams the output of the task `task_id`, or without one, of the whole service.
@@ -53,7 +52,7 @@ async fn stream_logs(
     let feed = LogFeed::open(client.clone(), message).await?;
     let format = LineFormat {
         has_timestamps: request.is_set("timestamps"),
-        details_service_id: if request.is_set("details") { Some(service.id.clone()) } else { None },
+        details_service_id: request.is_set("details").then(|| service.id.clone()),
         is_terminal: has_terminal(service),
     };
     let content_type = content_type(format.is_terminal, request.minor_version);

@@ -64,9 +64,7 @@ pub enum Access {
 
 /// Returns the JSON of a service as `GET /services/ID` returns it, with all defaults filled in.
 pub fn service_json(service: &Service) -> Value {
-    let insert_defaults = true;
-    let task_counts = None;
-    response::service(service, insert_defaults, task_counts)
+    response::service(service, true, None)
 }
 
 /// Returns the JSON of a service's spec as `GET /services/ID` returns it, with all defaults filled in.
@@ -207,7 +205,7 @@ async fn respond(
 ) -> Response<Body> {
     let is_head = request.method() == Method::HEAD;
     let carries_secret = may_carry_secret(&request);
-    let upgrade = if request.headers().contains_key(UPGRADE) { Some(hyper::upgrade::on(&mut request)) } else { None };
+    let upgrade = request.headers().contains_key(UPGRADE).then(|| hyper::upgrade::on(&mut request));
 
     let api_request = tokio::time::timeout(timeout, read_request(request)).await.unwrap_or_else(|_elapsed| {
         let text = format!("the request was not complete after {} seconds", timeout.as_secs());

@@ -23,7 +23,7 @@ pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Clie
     // A request with registry credentials goes to the cluster over a connection of its own. That connection is closed
     // afterwards, so the credentials do not linger in the buffers of the shared one.
     let credentials = registry_credentials(request);
-    let separate_client = if credentials.is_some() { Some(client.with_own_connection()) } else { None };
+    let separate_client = credentials.is_some().then(|| client.with_own_connection());
     let client = separate_client.as_ref().unwrap_or(client);
 
     if let ("POST", ["create"]) = (request.method.as_str(), subpath) {
@@ -37,10 +37,7 @@ pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Clie
     let name = service.spec.as_ref().map(|spec| spec.name.as_str()).unwrap_or_default();
     refuse_short_id_prefix(request, reference, "service", [&service.id, name])?;
     match (request.method.as_str(), action) {
-        ("GET", []) => {
-            let task_counts = None;
-            ok(&response::service(&service, request.is_set("insertDefaults"), task_counts))
-        }
+        ("GET", []) => ok(&response::service(&service, request.is_set("insertDefaults"), None)),
         ("DELETE", []) => {
             client.call(v1::RemoveServiceRequest { reference: service.id }).await?;
             ok(&Value::Null)
@@ -64,13 +61,12 @@ fn registry_credentials(request: &ApiRequest) -> Option<v1::Confidential> {
         Err(_) => STANDARD.decode(header).ok()?,
     };
     // A client without credentials sends an empty JSON object, which has two bytes.
-    if credentials.len() > 2 { Some(v1::Confidential::new(credentials)) } else { None }
+    (credentials.len() > 2).then(|| v1::Confidential::new(credentials))
 }
 
 async fn create(request: &ApiRequest, credentials: Option<v1::Confidential>, client: &Client) -> ApiResult {
-    let old_spec = None;
     let message = v1::CreateServiceRequest {
-        spec: Some(requested_spec(request, old_spec, client).await?),
+        spec: Some(requested_spec(request, None, client).await?),
         registry_credentials: credentials,
         ..Default::default()
     };
@@ -177,8 +173,7 @@ async fn list(request: &ApiRequest, client: &Client) -> ApiResult {
 
     let insert_defaults = request.is_set("insertDefaults");
     if !request.is_set("status") {
-        let task_counts = None;
-        return ok(&services.iter().map(|service| response::service(service, insert_defaults, task_counts)).collect());
+        return ok(&services.iter().map(|service| response::service(service, insert_defaults, None)).collect());
     }
 
     let tasks: Vec<v1::Task> = list_all(client).await?;

@@ -240,7 +240,7 @@ fn changed_settings(cluster: &v1::Cluster, spec: &SwarmSpec) -> v1::UpdateCluste
 /// Returns `sent` if the client wants to change a setting to it. Returns `None` if it equals the current value, or if
 /// it is 0, which means that the client has not set it.
 fn if_changed(current: u64, sent: u64) -> Option<u64> {
-    if sent == 0 || sent == current { None } else { Some(sent) }
+    (sent != 0 && sent != current).then_some(sent)
 }
 
 /// Fails if the client has set the field at one of these JSON paths, which this cluster does not support.

@@ -96,7 +96,7 @@ impl StallTimers {
             && running_tasks <= timer.most_running_tasks
         {
             let limit = stall_time_limit(service);
-            return if timer.last_progress.elapsed() > limit { Some(limit.as_secs() / 60) } else { None };
+            return (timer.last_progress.elapsed() > limit).then_some(limit.as_secs() / 60);
         }
 
         let timer = UpdateTimer { update_began_ms, most_running_tasks: running_tasks, last_progress: Instant::now() };

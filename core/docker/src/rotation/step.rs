@@ -70,8 +70,8 @@ impl<'a> Rotation<'a> {
             if let Some(entry) = self.journal.services.iter().find(|entry| entry.id == service.id) {
                 services.push((service, entry.clone()));
             } else if self.needs_update(&service.spec) || self.deployment_may_restore_old_version(service) {
-                let moved_files = BTreeMap::new(); // The files are recorded when the service is updated.
-                services.push((service, RotatedService::new(service, moved_files)));
+                // The files are recorded when the service is updated.
+                services.push((service, RotatedService::new(service, BTreeMap::new())));
             }
         }
         services
@@ -212,7 +212,7 @@ impl<'a> Rotation<'a> {
     /// Counts the service's tasks that run stably, and finds a reason to show if the update is slow.
     fn update_progress(self, service: &Service) -> UpdateProgress {
         // A rollback may give each file a different earlier version, so it counts tasks with any version.
-        let required_version = if self.journal.is_rollback() { None } else { Some(self.new_id) };
+        let required_version = (!self.journal.is_rollback()).then_some(self.new_id);
         let counts = self.docker.task_counts_with_version(&service.id, required_version);
 
         let failed_tasks = self.failed_tasks(service);

@@ -40,8 +40,7 @@ pub(crate) struct TaskCounts {
 impl EngineObjects {
     /// Returns all secrets and configs with their versions, by name.
     pub(crate) fn versioned_secrets(&self) -> BTreeMap<String, VersionedSecret> {
-        let no_prefix = "";
-        let mut secrets = group(&self.secrets, no_prefix);
+        let mut secrets = group(&self.secrets, "");
         secrets.extend(group(&self.configs, CONFIG_PREFIX));
         secrets
     }
@@ -89,8 +88,7 @@ impl EngineObjects {
     /// Counts how many tasks a service should have, how many are running, and how many have been running for as long as
     /// its `--update-monitor` requires.
     pub(crate) fn task_counts(&self, service_id: &str) -> TaskCounts {
-        let any_version = None;
-        self.task_counts_with_version(service_id, any_version)
+        self.task_counts_with_version(service_id, None)
     }
 
     /// Like [`Self::task_counts`], but if `version_id` is given, a task counts as running or settled only if it has

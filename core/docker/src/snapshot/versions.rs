@@ -82,7 +82,7 @@ impl VersionedSecret {
     /// was replaced for a reason.
     pub(crate) fn current(&self) -> Option<&Version> {
         let latest = self.latest()?;
-        if latest.is_revoked_or_unreadable { None } else { Some(latest) }
+        (!latest.is_revoked_or_unreadable).then_some(latest)
     }
 
     /// Returns the number of the current version, or 0 if there is none.

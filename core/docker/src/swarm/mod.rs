@@ -239,10 +239,8 @@ fn describe_failure(version_name: &str, result: Result<Journal, RotationError>, 
         return Some(format!("the rotation to {version_name} was rolled back: {}", journal.failure_reason));
     }
     // A rotation that is done has a reason in its journal only if it could not delete the old version.
-    if is_done && !journal.failure_reason.is_empty() {
-        return Some(format!("{version_name} is in use, but {}", journal.failure_reason));
-    }
-    None
+    (is_done && !journal.failure_reason.is_empty())
+        .then(|| format!("{version_name} is in use, but {}", journal.failure_reason))
 }
 
 /// Runs an API call in a tokio task of its own. The call then runs to its end even if the client times out, so that a

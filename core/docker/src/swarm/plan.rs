@@ -53,10 +53,10 @@ pub(crate) fn services_using<'a>(snapshot: &'a SwarmSnapshot, version_ids: &[Str
 /// version through a rollback or a `docker stack deploy`.
 pub(crate) fn rotated_services(docker: &EngineObjects, secret: &VersionedSecret) -> Vec<RotatedService> {
     let from_number = secret.latest().map(|latest| latest.number).unwrap_or_default();
-    let new_id = None; // The new version does not exist yet.
+    // The new version does not exist yet.
     let mut services = Vec::new();
     for service in &docker.services {
-        let files = secret.files_to_rotate(&service.spec, from_number, new_id);
+        let files = secret.files_to_rotate(&service.spec, from_number, None);
         if !files.is_empty() && !runs_once(docker, service) {
             services.push(RotatedService::new(service, files));
         }
@@ -268,8 +268,7 @@ pub(super) fn placeholder_refusal(secret: &VersionedSecret, new_value: Option<&v
         return None;
     }
     let Some(value::Source::Bytes(bytes)) = &new_value?.source else { return None };
-    let current_value = None;
-    Placeholder::refusal(bytes, current_value, &secret.name, secret.latest()?.labels())
+    Placeholder::refusal(bytes, None, &secret.name, secret.latest()?.labels())
 }
 
 /// Plans the drain of a node. The plan lists the tasks that stop there, and warns about services that run nowhere else.

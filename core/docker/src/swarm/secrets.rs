@@ -9,6 +9,7 @@ use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::Status;
+use wardroom_api::VersionScope;
 use wardroom_api::audit::Event;
 use wardroom_api::plural::plural;
 use wardroom_api::v1::{self, RotationAction, value};
@@ -222,7 +223,7 @@ impl Swarm {
             return Err(unsupported_by_docker("keys that can be destroyed"));
         }
         let secret = snapshot.secret(&request.reference)?;
-        let revokes_all = request.version == 0;
+        let revokes_all = VersionScope::from_proto(request.version) == VersionScope::All;
         let mut to_revoke = secret.clone();
         if !revokes_all {
             to_revoke.versions.retain(|version| version.number == request.version);

@@ -4,6 +4,7 @@
 //! reporting the file.
 
 use tonic::Status;
+use wardroom_api::VersionScope;
 use wardroom_api::audit::{Event, Versions};
 use wardroom_api::v1::{self, PlanAction, PlanStep};
 
@@ -30,7 +31,7 @@ impl Swarm {
         let mut copies = snapshot.docker.lost_copies.clone();
         copies.retain(|copy| {
             let matches_secret = copy.secret_id == secret_id || is_empty_or_same_name(reference, &copy.secret_name);
-            let matches_version = *version == 0 || copy.version == *version;
+            let matches_version = VersionScope::from_proto(*version).includes(copy.version);
             matches_secret && matches_version && is_empty_or_same_name(hostname, &copy.hostname)
         });
         if copies.is_empty() {

@@ -182,8 +182,7 @@ impl SwarmSync {
         if !self.owns(secret) {
             return Ok(SecretState::InSync);
         }
-        let wanted_file = None;
-        if let Some(state) = self.continue_rotation(docker, secret, wanted_file).await? {
+        if let Some(state) = self.continue_rotation(docker, secret, None).await? {
             return Ok(state);
         }
         let has_changed = self.clean_up_versions(docker, secret, CleanupSituation::NoFile).await?;

@@ -112,8 +112,7 @@ impl SwarmSync {
             None => 1,
         };
         let Some(secret) = secret else {
-            let no_templating = Value::Null;
-            self.create_with_base_name(file, cluster_number, &no_templating).await?;
+            self.create_with_base_name(file, cluster_number, &Value::Null).await?;
             self.set_sync_stage(file, SyncStage::Written);
             return Ok(SecretState::Changed);
         };
@@ -135,8 +134,8 @@ impl SwarmSync {
         let labels = [(OWNER_LABEL.to_owned(), self.owner_label(&file.values))].into();
         let new_version = NewVersion { number, name, value: &file.bytes, labels };
         let services = rotated_services(docker, secret);
-        let erases_old = false; // `clean_up_versions` deletes the old version later.
-        let journal = self.swarm.begin_rotation(secret, new_version, services, erases_old).await?.journal;
+        // `clean_up_versions` deletes the old version later.
+        let journal = self.swarm.begin_rotation(secret, new_version, services, false).await?.journal;
         self.set_written_by_rotation(file, journal.id);
         Ok(SecretState::Changed)
     }

@@ -147,7 +147,7 @@ impl<O> Form<O> {
             Self::Attempts(access) => *access(object) = json::read(value),
             Self::Duration(access) => *access(object) = read_duration_ms(value),
             Self::OptionalDuration(access) => {
-                *access(object) = if value.is_i64() { Some(read_duration_ms(value)) } else { None };
+                *access(object) = value.is_i64().then(|| read_duration_ms(value));
             }
             Self::Ratio(access) => *access(object) = read_millionths(value),
             Self::Choice(access, labels) => {

@@ -189,10 +189,7 @@ pub fn normalize_constraint(text: &str) -> Option<String> {
     let key = normalize_constraint_key(text[..operator_start].trim())?;
     let operator = &text[operator_start..operator_end];
     let value = text[operator_end..].trim();
-    if value.is_empty() {
-        return None;
-    }
-    Some(format!("{key}{operator}{value}"))
+    (!value.is_empty()).then(|| format!("{key}{operator}{value}"))
 }
 
 /// Converts the key of a constraint to lower case, except for the name of a label, which is case-sensitive. Returns
@@ -202,7 +199,7 @@ fn normalize_constraint_key(key: &str) -> Option<String> {
     for prefix in ["node.labels.", "engine.labels."] {
         if lowercase_key.starts_with(prefix) {
             let label = &key[prefix.len()..];
-            return if label.is_empty() { None } else { Some(format!("{prefix}{label}")) };
+            return (!label.is_empty()).then(|| format!("{prefix}{label}"));
         }
     }
     match lowercase_key.as_str() {

@@ -202,7 +202,7 @@ impl Keyring {
 
     /// Turns autolock on by removing the KEK from the file, or off by adding it again. Save the keyring afterwards.
     pub fn set_autolock(&mut self, autolock: bool) {
-        self.file.clear_unlock_key = if autolock { None } else { Some(Arc::clone(&self.unlock_key)) };
+        self.file.clear_unlock_key = (!autolock).then(|| Arc::clone(&self.unlock_key));
         self.file.update_commitment(&commitment_key(&self.unlock_key));
     }
 
@@ -214,7 +214,7 @@ impl Keyring {
         self.unlock_key = Arc::new(UnlockKey::copy_from(unlock_key.bytes()));
         self.file.kek_epoch = kek_epoch;
         self.file.kek_check = unlock_key.check();
-        self.file.clear_unlock_key = if autolock { None } else { Some(Arc::clone(&self.unlock_key)) };
+        self.file.clear_unlock_key = (!autolock).then(|| Arc::clone(&self.unlock_key));
         self.encrypt_keys(random);
     }
 

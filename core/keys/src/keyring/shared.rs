@@ -103,7 +103,7 @@ impl SharedKeyring {
     pub fn save_node_key(&self) -> io::Result<()> {
         let _guard = self.lock_changes();
         let keyring = self.current();
-        let dek = if keyring.status().autolock { Some(keyring.dek()) } else { None };
+        let dek = keyring.status().autolock.then(|| keyring.dek());
         self.store.save_node_key(dek.as_deref())
     }
 

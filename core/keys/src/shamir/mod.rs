@@ -103,7 +103,7 @@ impl ShareCollection {
         let shares = self.0.get(..usize::from(first.threshold))?;
         let points: Vec<(u8, &[u8; 32])> = shares.iter().map(|share| (share.number, share.value.bytes())).collect();
         let key = UnlockKey(Key::init_with(|key| interpolate(&points, key)));
-        if key.check() == first.check { Some(key) } else { None }
+        (key.check() == first.check).then_some(key)
     }
 }
 

@@ -177,7 +177,7 @@ impl NumberedFiles {
     /// produces, with a number of at least 1.
     pub(crate) fn parse_number(&self, name: &str) -> Option<u64> {
         let number = name.strip_suffix(self.suffix)?.parse().ok()?;
-        if self.name(number) == name && number > 0 { Some(number) } else { None }
+        (self.name(number) == name && number > 0).then_some(number)
     }
 
     /// Lists the numbers of the files on the disk, in ascending order.

@@ -52,8 +52,7 @@ impl Rehearsal<'_> {
         let Some(rpc) = call.rpc() else { return Ok(false) };
         if let Err(denial) = authorize::check(rpc.path(), &self.caller) {
             let reason = denial.to_string();
-            let call_count = 1;
-            self.context.tables.denied_calls.record(&self.caller, rpc.path(), &reason, call_count);
+            self.context.tables.denied_calls.record(&self.caller, rpc.path(), &reason, 1);
             return Err(Status::permission_denied(reason));
         }
         // Only add a handler to this list if it has no side effects before it calls `Call::propose` or

@@ -67,8 +67,8 @@ impl Watcher {
             replica,
             caller,
             kinds: WatchedKinds { requested: request.kinds.iter().copied().collect() },
-            cursor: if can_resume { Some(request.resume_index) } else { None },
-            clock_for_pending_summary: if request.summary_first && !can_resume { Some(time) } else { None },
+            cursor: can_resume.then_some(request.resume_index),
+            clock_for_pending_summary: (request.summary_first && !can_resume).then_some(time),
             has_only_summary: false,
             managers,
             sent_revision: 0,
@@ -113,18 +113,17 @@ impl Watcher {
         }
 
         let kinds = &self.kinds;
-        let no_summary = None;
         // `events` is `None` if the client has no cursor or is too far behind, and so needs a snapshot.
         let converted = self.replica.read_since(self.cursor, |state, events| match events {
             Some(events) => Ok(kinds.changes_message(state, &events)),
             None if kinds.includes_many_secrets(state) => Err(TooLargeToConvert(Box::new(state.clone()))),
-            None => Ok(kinds.snapshot_message(state, no_summary)),
+            None => Ok(kinds.snapshot_message(state, None)),
         });
         let mut message = match converted {
             Ok(message) => message,
             Err(TooLargeToConvert(state)) => {
                 let kinds = kinds.clone();
-                let conversion = tokio::task::spawn_blocking(move || kinds.snapshot_message(&state, no_summary));
+                let conversion = tokio::task::spawn_blocking(move || kinds.snapshot_message(&state, None));
                 let Ok(message) = conversion.await else { return };
                 message
             }
@@ -147,10 +146,9 @@ impl Watcher {
     fn take_summary(&mut self) -> Option<v1::WatchMessage> {
         let clock = self.clock_for_pending_summary.take()?;
         self.replica.read(|state| {
-            if !self.kinds.includes_many_secrets(state) {
-                return None;
-            }
-            Some(self.kinds.snapshot_message(state, Some(clock.now_ms(state))))
+            self.kinds
+                .includes_many_secrets(state)
+                .then(|| self.kinds.snapshot_message(state, Some(clock.now_ms(state))))
         })
     }
 
@@ -190,8 +188,7 @@ impl WatchedKinds {
     fn changes_message(&self, state: &State, events: &[Event]) -> v1::WatchMessage {
         let mut changes = wire::changes_to_proto(state, events);
         changes.retain(|change| self.includes_change(change));
-        let body =
-            if changes.is_empty() { None } else { Some(v1::watch_message::Body::Changes(v1::Changes { changes })) };
+        let body = (!changes.is_empty()).then_some(v1::watch_message::Body::Changes(v1::Changes { changes }));
         v1::WatchMessage { index: state.index(), body }
     }
 

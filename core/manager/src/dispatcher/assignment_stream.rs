@@ -122,7 +122,7 @@ impl AssignmentStream {
     /// The error for the worker, if its node has been removed from the cluster.
     fn removal_error(&self) -> Option<Status> {
         let exists = self.context.replica.read(|state| state.nodes().contains_key(&self.node));
-        if exists { None } else { Some(node_removed_error(&self.node)) }
+        (!exists).then(|| node_removed_error(&self.node))
     }
 
     /// Builds the message for an update, with its values encrypted for this worker. Only the first message carries this

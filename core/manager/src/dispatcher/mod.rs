@@ -22,10 +22,10 @@ use tonic::{Request, Response, Status, Streaming};
 use wardroom_api::channel::MESSAGE_BYTES_MAX;
 use wardroom_api::v1;
 use wardroom_api::v1::dispatcher_server::{Dispatcher, DispatcherServer};
+use wardroom_state::Feature;
 use wardroom_state::command::{Actor, Command};
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::{Node, NodeState};
-use wardroom_state::{Feature, State};
 
 use crate::auth::caller::Caller;
 use crate::context::Context;
@@ -92,7 +92,7 @@ impl DispatcherHandler {
     /// The address of the leader, if it is known and is not this manager.
     fn address_of_other_leader(&self) -> Option<String> {
         let leader = self.context.leadership.borrow().leader.clone()?;
-        if leader.node_id == self.context.config.node_id { None } else { Some(leader.address) }
+        (leader.node_id != self.context.config.node_id).then_some(leader.address)
     }
 
     /// Checks that `session_id` is the calling node's current session. The call counts as a heartbeat.

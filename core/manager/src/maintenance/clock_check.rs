@@ -6,7 +6,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wardroom_state::Feature;
-use wardroom_state::command::Command;
 
 use crate::cluster_time::TOLERANCE_MS;
 use crate::context::Context;

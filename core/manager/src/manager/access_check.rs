@@ -46,8 +46,7 @@ impl AccessCheck {
             None => Caller::new(Identity::Nobody, "unknown"),
         };
         if let Err(denial) = self.check_peer(&peer, request.headers()) {
-            let call_count = 1;
-            return Err(self.deny(&peer, path, &denial, call_count));
+            return Err(self.deny(&peer, path, &denial, 1));
         }
 
         let mut caller = peer.original_caller(request.headers());

@@ -152,7 +152,7 @@ pub(crate) fn decide(state: &State, view: &MembershipView, delayed_subjects: &BT
     if view.is_joint {
         // Raft is between an old and a new set of voters. No other change is possible until `Settle` has finished that.
         let is_delayed = delayed_subjects.contains(&Change::Settle.subject());
-        return if is_delayed { None } else { Some(Change::Settle) };
+        return (!is_delayed).then_some(Change::Settle);
     }
 
     let rules_by_priority = [

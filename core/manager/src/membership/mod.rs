@@ -192,8 +192,7 @@ async fn check_possible(context: &Context, change: &Change) -> Result<(), Change
 async fn carry_out(context: &Context, change: &Change, view: &MembershipView) -> Result<(), ChangeError> {
     match change {
         Change::HandOver => {
-            let any_successor = None;
-            let handover = step_down(context, any_successor).await?;
+            let handover = step_down(context, None).await?;
             tracing::info!(
                 leader = %handover.leader.node_id,
                 "transferred leadership, because this manager is leaving or its disk is almost full"

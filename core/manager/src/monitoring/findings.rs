@@ -192,8 +192,7 @@ fn status_view(state: &State, now_ms: i64) -> ClusterView {
     // The summary lists the secrets that may need attention, and `left_out` counts the others.
     let (mut objects, left_out) = wire::secret_summary(state, now_ms);
     let other_kinds = attention::KINDS.iter().filter(|kind| **kind != Kind::Secret);
-    let after_audit_sequence = 0;
-    objects.extend(other_kinds.flat_map(|kind| wire::objects_of_kind(state, *kind, after_audit_sequence)));
+    objects.extend(other_kinds.flat_map(|kind| wire::objects_of_kind(state, *kind, 0)));
     ClusterView::from_snapshot(v1::Snapshot { caller: None, objects, left_out: Some(left_out) })
 }
 

@@ -116,11 +116,10 @@ impl SearchInput {
         let former_names = former_operators.iter().map(|operator| operator.name.clone());
         let removed_operator_names =
             former_names.filter(|name| state.operator_named(name, state.at_ms()).is_none()).collect();
-        let from_first_name = "";
         Self {
             secrets: state.secrets().clone(),
             services: state.services().clone(),
-            configs: state.secrets_by_name(CONFIG_PREFIX, from_first_name).cloned().collect(),
+            configs: state.secrets_with_prefix(CONFIG_PREFIX).cloned().collect(),
             teams: state.teams().clone(),
             removed_operator_names,
             former_operators,

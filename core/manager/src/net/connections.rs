@@ -51,8 +51,7 @@ impl Connections {
     /// `accepted_as_manager` is `None` unless that is a manager's certificate. It is `Some(false)` if the manager has
     /// been demoted since.
     pub(crate) fn register(&self, subject: &str, accepted_as_manager: Option<bool>) -> Registration {
-        let time_limit = None;
-        self.insert(Client::Authenticated { subject: subject.to_owned(), accepted_as_manager }, time_limit)
+        self.insert(Client::Authenticated { subject: subject.to_owned(), accepted_as_manager }, None)
     }
 
     /// Registers a connection without a valid certificate. If there are already too many such connections, an older one

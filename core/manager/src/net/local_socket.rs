@@ -53,7 +53,7 @@ impl LocalUser {
     pub(crate) fn into_caller(self) -> Caller {
         // For a user who has access only through the socket's group, set the id under which the cluster state may
         // assign that user a role other than admin.
-        let subject = if self.is_admitted_by_group { Some(format!("{GROUP_ADMIN_PREFIX}{}", self.name)) } else { None };
+        let subject = self.is_admitted_by_group.then(|| format!("{GROUP_ADMIN_PREFIX}{}", self.name));
         let name = match self.login {
             // Root's name is followed by that of the user who ran `sudo` or `su`.
             Some(original_user) => format!("{} ({original_user})", self.name),
@@ -140,7 +140,7 @@ fn login_behind_root(peer: UCred) -> Option<String> {
         return None;
     }
     let uid = login_uid(peer.pid()?)?;
-    if uid == ROOT_UID { None } else { Some(user_name(uid)) }
+    (uid != ROOT_UID).then(|| user_name(uid))
 }
 
 /// Returns the user whose login session a process belongs to. The kernel preserves this across `sudo` and `su`.
@@ -148,7 +148,7 @@ fn login_uid(pid: i32) -> Option<u32> {
     let text = std::fs::read_to_string(format!("/proc/{pid}/loginuid")).ok()?;
     let uid: u32 = text.trim().parse().ok()?;
     // The kernel reports the largest number for a process that belongs to no login session.
-    if uid == u32::MAX { None } else { Some(uid) }
+    (uid != u32::MAX).then_some(uid)
 }
 
 #[cfg(test)]

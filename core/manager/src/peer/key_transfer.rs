@@ -88,8 +88,7 @@ pub(crate) async fn send_keys(
         .read(|state| check_may_have_keys(state, &caller.identity, |raft_id| context.consensus.is_voter(raft_id)));
     if let Err(denial) = permission {
         let reason = format!("Permission denied: {denial}");
-        let call_count = 1;
-        context.tables.denied_calls.record(caller, KEYS_METHOD, &reason, call_count);
+        context.tables.denied_calls.record(caller, KEYS_METHOD, &reason, 1);
         return Err(Status::permission_denied(reason));
     }
 

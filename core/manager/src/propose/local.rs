@@ -230,8 +230,7 @@ impl LocalProposer {
             return Err(ProposeError::NoQuorum);
         };
         let proposal = Proposal { at_ms, actor: system_actor(), command: Command::SetTimeBack };
-        let no_permit = None;
-        let (index, outcome) = self.write(encode_proposal(&proposal), no_permit, deadline).await?;
+        let (index, outcome) = self.write(encode_proposal(&proposal), None, deadline).await?;
         Committed::from_outcome(index, outcome)?;
         Ok(())
     }

@@ -114,8 +114,8 @@ impl Consensus {
 
     /// Makes one change to the membership, and returns once it is committed.
     pub(crate) async fn change_members(&self, change: MemberChange) -> Result<(), ChangeMembersError> {
-        let keep_removed_voters_as_learners = false;
-        let result = self.raft.change_membership(change, keep_removed_voters_as_learners).await;
+        // A removed voter is not kept as a learner.
+        let result = self.raft.change_membership(change, false).await;
         result.map(drop).map_err(|error| match error {
             RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => ChangeMembersError::NotLeader,
             RaftError::APIError(ClientWriteError::ChangeMembershipError(refusal)) => match refusal {

@@ -126,10 +126,7 @@ impl RaftStatus {
     pub(crate) fn confirmation_time_left(&self, timing: Timing) -> Option<Duration> {
         let age_ms = self.quorum_acked_ms_ago?;
         let lifetime_ms = 2 * timing.election_max_ms;
-        if age_ms >= lifetime_ms {
-            return None;
-        }
-        Some(Duration::from_millis(lifetime_ms - age_ms))
+        (age_ms < lifetime_ms).then(|| Duration::from_millis(lifetime_ms - age_ms))
     }
 
     /// Whether this manager is the only voter, so that it can lead without an answer from any other manager.
@@ -187,8 +184,7 @@ pub(crate) struct Changes {
 impl Changes {
     /// Waits for the next change. The error is the reason why Raft has stopped.
     pub(crate) async fn next(&mut self) -> Result<(), StopReason> {
-        let with_data = true;
-        self.next_filtered(with_data).await
+        self.next_filtered(true).await
     }
 
     /// Like [`Self::next`], but wakes for changes to log and replication positions only if `with_data` is set. Every

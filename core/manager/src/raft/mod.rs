@@ -70,7 +70,6 @@ pub(crate) use self::types::{MemberChange, Outcome};
 
 /// Pause before this leader asks a quorum again to confirm its leadership.
 const CONFIRMATION_RETRY: Duration = Duration::from_millis(20);
-const NO_TIMEOUT: Option<Duration> = None;
 
 /// This manager's Raft node. Cheap to clone.
 #[derive(Clone)]
@@ -165,7 +164,7 @@ impl Consensus {
         self.raft.with_raft_state(|_| ()).await.map_err(|fatal| ProposeError::Stopped(fatal.into()))?;
 
         let last_index = self.log.indexes().last;
-        let result = self.raft.wait(NO_TIMEOUT).applied_index_at_least(Some(last_index), "earlier proposals").await;
+        let result = self.raft.wait(None).applied_index_at_least(Some(last_index), "earlier proposals").await;
         result.map_err(|error| ProposeError::Stopped(StopReason::Wait(Arc::new(error))))?;
         Ok(())
     }
@@ -196,7 +195,7 @@ impl Consensus {
     async fn wait_for_read_index(&self, committed: Option<LogId>) -> Result<u64, ProposeError> {
         let leader = self.raft.server_metrics().borrow().vote.leader_id;
         let index = read_index(committed, self.last_entry_at_start, leader);
-        let result = self.raft.wait(NO_TIMEOUT).applied_index_at_least(index, "entries of before the restart").await;
+        let result = self.raft.wait(None).applied_index_at_least(index, "entries of before the restart").await;
         result.map_err(|error| ProposeError::Stopped(StopReason::Wait(Arc::new(error))))?;
         Ok(index.unwrap_or(0))
     }

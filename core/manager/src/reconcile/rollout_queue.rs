@@ -62,8 +62,7 @@ impl<'a> RolloutQueue<'a> {
                     active_rotation = Some(rotation);
                 }
             } else if rotation.paused {
-                let no_explanation = None;
-                queue.hold_back(rotation, no_explanation);
+                queue.hold_back(rotation, None);
             } else if let Some(reason) = queue.blocked_by_update(rotation) {
                 queue.hold_back(rotation, Some(reason));
                 if queue.new_version_fixes_failure(rotation) {
@@ -228,7 +227,7 @@ impl<'a> RolloutQueue<'a> {
 
         let version = self.state.version_with_value(&grant.secret, file.version)?;
         // A task never keeps a version that was marked as failed, even while the rotation is waiting.
-        if version.state == VersionState::Failed { None } else { Some(version) }
+        (version.state != VersionState::Failed).then_some(version)
     }
 
     /// Whether every secret that is granted to the service has a version to deliver.

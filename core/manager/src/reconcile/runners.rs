@@ -105,7 +105,7 @@ fn find_runner_service<'a>(state: &'a State, node: &NodeId) -> Option<&'a Servic
     let name = service_name(node);
     let service = state.find_service(&name).ok()?;
     // `find_service` also accepts references other than the exact name.
-    if service.spec.name == name { Some(service) } else { None }
+    (service.spec.name == name).then_some(service)
 }
 
 #[cfg(test)]

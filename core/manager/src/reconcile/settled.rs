@@ -140,7 +140,7 @@ impl RolloutQueue<'_> {
         if self.only_writes_files() || state.syncs_swarm(task) {
             // Here the worker watches the secret's users itself: the program of `wardroom run`, or the services of the
             // Docker Swarm. So the leader adds no monitoring period. `Some(0)` means that the task has already settled.
-            return if has_applied_secret(state, task, &rotation.secret) { Some(0) } else { None };
+            return has_applied_secret(state, task, &rotation.secret).then_some(0);
         }
 
         let monitor_ms = service.spec.update.monitor_ms;

@@ -59,8 +59,7 @@ pub(crate) async fn next_value(
 pub(crate) async fn check_first_value(context: &Context, from: &str, max_age_ms: u64) -> Result<(), Failure> {
     let source = SourcePath::resolve(context, from)?;
     if context.hooks.generates_values(&source.definition) {
-        let existing_secret = None;
-        check_may_issue(context, &source, from, existing_secret, max_age_ms)?;
+        check_may_issue(context, &source, from, None, max_age_ms)?;
     }
     // Do not record the result in the source's status. This is only a preview, and the operator may still be typing the
     // path.

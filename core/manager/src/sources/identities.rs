@@ -145,7 +145,7 @@ fn untracked_account<'a>(state: &State, secret: &'a Secret) -> Option<&'a Versio
     database_path(state, secret)?;
     let current_version = secret.versions.get(&secret.current?)?;
     let is_tracked = state.credential_of(&secret.id, current_version.number, Kind::Account).is_some();
-    if is_tracked { None } else { Some(current_version) }
+    (!is_tracked).then_some(current_version)
 }
 
 fn has_credentials(state: &State, id: &SecretId, kind: Kind) -> bool {

@@ -156,8 +156,7 @@ pub(super) fn issues_certificates(state: &State, source: &str) -> bool {
 /// Returns the time until the next renewal is due, or `None` if none is needed.
 pub(crate) async fn renew_all_credentials(context: &Context) -> Option<Duration> {
     let sources: Vec<String> = context.replica.read(|state| {
-        let from_first_name = "";
-        let definitions = state.secrets_by_name(SOURCE_PREFIX, from_first_name);
+        let definitions = state.secrets_with_prefix(SOURCE_PREFIX);
         definitions.filter_map(|secret| secret.name.strip_prefix(SOURCE_PREFIX)).map(str::to_owned).collect()
     });
     context.tables.source_statuses.retain_sources(&sources);
@@ -179,8 +178,7 @@ async fn renew_credentials(context: &Context, source: &str) -> Option<Duration> 
             reply.renew_after
         }
         Err(error) => {
-            let unknown_expiry_ms = 0;
-            context.tables.source_statuses.record_renewal(source, unknown_expiry_ms, error.to_string());
+            context.tables.source_statuses.record_renewal(source, 0, error.to_string());
             Some(RENEWAL_RETRY)
         }
     }
@@ -198,7 +196,7 @@ pub(crate) fn issuing_source_path(secret: &Secret) -> Option<&str> {
 /// The secret's `SOURCE:ROLE`, if its values are accounts that a database issues.
 pub(crate) fn database_path<'a>(state: &State, secret: &'a Secret) -> Option<&'a str> {
     let from = issuing_source_path(secret)?;
-    if issues_certificates(state, source_name(from)) { None } else { Some(from) }
+    (!issues_certificates(state, source_name(from))).then_some(from)
 }
 
 /// Fills in how often the source of `schedule` is polled for a new value.

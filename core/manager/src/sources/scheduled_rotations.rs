@@ -327,7 +327,7 @@ fn secret_if_still_due(context: &Context, state: &State, id: &SecretId) -> Optio
     let now_ms = context.time.now_ms(state);
     // `due_at` needs the times of the last requests only for a secret that copies its source, so pass none.
     let is_due = is_polled_from_source(secret) || due_at(state, secret, &LastRequests::new(), now_ms)? <= now_ms;
-    if is_due { Some(secret.clone()) } else { None }
+    is_due.then(|| secret.clone())
 }
 
 /// Whether the secret copies a value that is stored at a source, as opposed to getting a newly created value.

@@ -133,7 +133,7 @@ pub(crate) fn uses_of_version(state: &State, secret: &Secret, version: u32, kind
 /// Returns `None` if none of them will.
 pub(crate) fn next_timeout_ms(state: &State, id: &SecretId, uses: &[Use], now_ms: i64) -> Option<i64> {
     let grace_ends_ms = grace_ends_ms(state, id);
-    let mut timeout_ms = if grace_ends_ms > now_ms { Some(grace_ends_ms) } else { None };
+    let mut timeout_ms = (grace_ends_ms > now_ms).then_some(grace_ends_ms);
     for reason in uses {
         if let Use::Connections { until_ms, .. } = *reason
             && until_ms > now_ms
@@ -299,7 +299,7 @@ fn use_by_running_program(
         None => record.since_ms,
     };
     let until_ms = switched_at_ms.saturating_add(CONNECTIONS_MS);
-    if until_ms > now_ms { Some(Use::Connections { program, until_ms }) } else { None }
+    (until_ms > now_ms).then_some(Use::Connections { program, until_ms })
 }
 
 /// Whether the service only writes files, which are read by programs that the host starts.

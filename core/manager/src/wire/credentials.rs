@@ -111,5 +111,5 @@ fn credential_use(end: CredentialUseEnd, text: impl Into<String>, subcommand: &s
 /// The CLI subcommand that restarts the program's service. Returns `None` for a program that the cluster cannot
 /// restart, such as one that the host starts or one under `wardroom run`.
 fn restart_command(program: &Program) -> Option<String> {
-    if program.is_restartable { Some(format!("service update --force {}", program.service)) } else { None }
+    program.is_restartable.then(|| format!("service update --force {}", program.service))
 }

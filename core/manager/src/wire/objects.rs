@@ -132,8 +132,7 @@ pub(crate) fn secret_summary(state: &State, now_ms: i64) -> (Vec<v1::Object>, v1
         // For an included secret, the number of omitted secrets with the same problem.
         alike: summary.alike.into_iter().map(|(id, others)| (id.to_string(), count_to_proto(others))).collect(),
     };
-    let from_start = "";
-    let secrets = summary.included.into_iter().chain(state.secrets_by_name(SOURCE_PREFIX, from_start));
+    let secrets = summary.included.into_iter().chain(state.secrets_with_prefix(SOURCE_PREFIX));
     (secrets.map(|secret| secret_to_proto(state, secret)).collect(), left_out)
 }
 

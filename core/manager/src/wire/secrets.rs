@@ -176,7 +176,7 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
         Some(Reading::Read(at_ms)) => (v1::Reading::Read, at_ms),
     };
     let is_unconfirmed = file_record.state == FileRecordState::Unconfirmed;
-    let copy = if is_unconfirmed { Some(unconfirmed_copy_to_proto(state, key)) } else { None };
+    let copy = is_unconfirmed.then(|| unconfirmed_copy_to_proto(state, key));
     copy_fields!(file_record => v1::FileRecord [since_ms verified message erasure_pending] {
         node_id: key.node.to_string(),
         task_id: key.task.to_string(),

@@ -224,5 +224,5 @@ fn format_count(number: u32, noun: &str) -> String {
 /// Returns the number in a text such as `3 replicas`, if the text is exactly what [`format_count`] writes for `noun`.
 fn parse_count(text: &str, noun: &str) -> Option<u32> {
     let number = text.split(' ').next()?.parse().ok()?;
-    if text == format_count(number, noun) { Some(number) } else { None }
+    (text == format_count(number, noun)).then_some(number)
 }

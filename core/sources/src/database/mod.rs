@@ -177,11 +177,8 @@ pub(crate) async fn create_credentials(
 
     let password = generate_password(value_request.random_bytes);
     // A lifetime of twice the secret's maximum age leaves time for a rotation that is late.
-    let lifetime = if has_expire_accounts_option(request) {
-        Some(value_request.max_age.saturating_mul(2).min(PASSWORD_LIFETIME_MAX))
-    } else {
-        None
-    };
+    let lifetime =
+        has_expire_accounts_option(request).then(|| value_request.max_age.saturating_mul(2).min(PASSWORD_LIFETIME_MAX));
     let other_account = other_account(&accounts, account);
     let credentials = NewCredentials { role: role_path.role, account, other_account, password: &password, lifetime };
 

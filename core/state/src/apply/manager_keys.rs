@@ -65,8 +65,7 @@ fn turn_on_autolock(
 ) -> Result<(), Refusal> {
     check_new_key(transaction.state, new_key)?;
     transaction.edit_cluster(|cluster| cluster.autolock = true);
-    let enables_autolock = true;
-    store_unlock_key(transaction, new_key, enables_autolock);
+    store_unlock_key(transaction, new_key, true);
     let detail = AutolockTurnedOn { epoch: new_key.epoch, dek_order: None }.to_string();
     transaction.audit("cluster.autolock", cluster_name, detail);
     Ok(())

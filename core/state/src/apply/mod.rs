@@ -163,12 +163,10 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::RemoveNode { node, force } => node::remove(transaction, node, *force)?,
         Command::ForceNewCluster { node } => node::force_new_cluster(transaction, node)?,
         Command::AddOperator { operator } => {
-            let runner_token = None;
-            operator::add(transaction, operator, runner_token)?;
+            operator::add(transaction, operator, None)?;
         }
         Command::RemoveOperator { id } => {
-            let audit_note = "";
-            operator::remove(transaction, id, audit_note)?;
+            operator::remove(transaction, id, "")?;
         }
         Command::UpdateSecret(new) => secret::update(transaction, new)?,
         Command::DescribeNode { node, hostname, version } => node::describe(transaction, node, hostname, version)?,

@@ -181,8 +181,7 @@ fn record_delivery(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
         transaction.set_reading(key, None);
     }
 
-    let message = "";
-    set_reported_state(transaction, key, FileRecordState::Present, message);
+    set_reported_state(transaction, key, FileRecordState::Present, "");
     transaction.audit_receipt(ReceiptKind::Delivery, key, Outcome::Ok, &format!("{}, proven", describe_target(key)));
     mark_skipped_versions_as_erased(transaction, key);
 }

@@ -87,7 +87,7 @@ pub(super) fn allow(transaction: &mut Transaction<'_>, allowed: bool) {
     if was_allowed == allowed {
         return;
     }
-    let refused_since_ms = if allowed { None } else { Some(transaction.now_ms) };
+    let refused_since_ms = (!allowed).then_some(transaction.now_ms);
     transaction.set_unhashed_field(|state| &mut state.access.runners_refused_since_ms, refused_since_ms);
     audit_allowed_or_refused(transaction, "runners", allowed);
 }

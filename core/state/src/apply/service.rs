@@ -22,8 +22,7 @@ use crate::validate;
 
 pub(super) fn create(transaction: &mut Transaction<'_>, id: &ServiceId, spec: &ServiceSpec) -> Result<(), Refusal> {
     // A new service has no earlier grants, so every secret that it uses must have a value.
-    let old_grants = &[];
-    let spec = check_and_normalize(transaction.state, spec, old_grants)?;
+    let spec = check_and_normalize(transaction.state, spec, &[])?;
     if transaction.state.services().contains_key(id) {
         return Err(Refusal::IdTaken { noun: Noun::Service, id: id.to_string() });
     }
@@ -404,8 +403,7 @@ pub(super) fn advance(
         let spec = transaction.state.rollback_spec(service)?.clone();
         let status = new_status(transaction, to, &message);
         // As in Docker, the spec of the failed update is not kept, so there is nothing left to roll back to.
-        let previous = None;
-        replace_spec(transaction, id, spec, previous, Some(status));
+        replace_spec(transaction, id, spec, None, Some(status));
     } else {
         let completed_at_ms = if to.is_finished() { transaction.now_ms } else { 0 };
         let status =

@@ -56,8 +56,7 @@ fn build_task(transaction: &Transaction<'_>, new: &NewTask) -> Result<Task, Refu
         _ => return Err(Refusal::SlotInvalid),
     };
     let files = sorted_by_target(&new.files);
-    let old_files = &[];
-    check_files(transaction.state, service, old_files, &files)?;
+    check_files(transaction.state, service, &[], &files)?;
 
     let state = if new.node.is_some() { TaskState::Assigned } else { TaskState::Pending };
     Ok(Task {

@@ -339,7 +339,7 @@ impl<'a> Transaction<'a> {
     pub(super) fn set_node_info(&mut self, id: &NodeId, info: &BTreeMap<String, String>) {
         if self.state.node_info(id) != info {
             // An empty map is stored as no entry, so that equal states have equal encodings.
-            let entry = if info.is_empty() { None } else { Some(info.clone()) };
+            let entry = (!info.is_empty()).then(|| info.clone());
             self.set_map_entry(NODE_INFO, |state| &mut state.nodes.info, id, entry);
             self.emit_change(ObjectKey::Node(id.clone()));
         }

@@ -98,10 +98,7 @@ impl State {
 
         let live_files = self.file_records_of_version(id, number).filter(|(_, file_record)| file_record.is_live());
         let workers: BTreeSet<&NodeId> = live_files.map(|(key, _)| &key.node).collect();
-        if !workers.is_empty() {
-            return Some(format!("still held by {}", counted(workers.len(), "worker")));
-        }
-        None
+        (!workers.is_empty()).then(|| format!("still held by {}", counted(workers.len(), "worker")))
     }
 
     /// If a service is pinned to this version, or would be after a rollback, returns a sentence that says so. Only the
@@ -307,7 +304,7 @@ pub(super) fn set_expiry(
     if let Some(expiry) = expiry {
         expiries.insert(number, expiry.clone());
     }
-    let entry = if expiries.is_empty() { None } else { Some(expiries) };
+    let entry = (!expiries.is_empty()).then_some(expiries);
     transaction.set_map_entry(VALUE_EXPIRIES, |state| &mut state.secrets.value_expiries, id, entry);
     transaction.mark_changed(id);
 

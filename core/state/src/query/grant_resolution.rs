@@ -33,7 +33,7 @@ impl State {
     /// This version of the secret, if it still has its value.
     pub fn version_with_value(&self, secret: &SecretId, number: u32) -> Option<&Version> {
         let version = self.version(secret, number)?;
-        if version.encrypted.is_some() { Some(version) } else { None }
+        version.encrypted.is_some().then_some(version)
     }
 
     /// Whether the rotation can be rolled back: its new version is still current, and the previous one has its value.

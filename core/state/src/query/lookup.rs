@@ -140,7 +140,7 @@ impl State {
         let secret = self.indexes.secret_names.get(secret_name)?;
         let version = secret.versions.get(&number.parse::<u32>().ok()?)?;
         // `db_v1` and `db_v02` also get this far, but the versions are named `db` and `db_v2`.
-        if version.name.to_lowercase() == name { Some(secret) } else { None }
+        (version.name.to_lowercase() == name).then_some(secret)
     }
 
     /// The secret's name, or its id if the secret is removed.
@@ -159,6 +159,11 @@ impl State {
     /// The number of the secret's current version, if the secret exists and has one.
     pub(crate) fn current_version_number(&self, secret: &SecretId) -> Option<u32> {
         self.secrets.all.get(secret)?.current
+    }
+
+    /// The secrets whose lower-case names begin with `prefix`, sorted by these names.
+    pub fn secrets_with_prefix<'a>(&'a self, prefix: &'a str) -> impl Iterator<Item = &'a Secret> {
+        self.secrets_by_name(prefix, "")
     }
 
     /// The secrets whose lower-case names begin with `prefix` and come after `after`, sorted by these names.
@@ -197,11 +202,10 @@ mod tests {
         // A secret whose name is another secret's id.
         let Command::CreateSecret(CreateSecret { version, .. }) = create("x") else { unreachable!("a creation") };
         let id = crate::model::ids::SecretId::new("zz9");
-        let labels = BTreeMap::new();
         script.play(Command::CreateSecret(CreateSecret {
             id,
             name: "s-db".into(),
-            labels,
+            labels: BTreeMap::new(),
             max_age_ms: 0,
             template: crate::model::secret::Template::None,
             schedule: None,

@@ -104,16 +104,13 @@ impl State {
         let current = secret.current_version()?;
         let until_ms = self.value_expiry(&secret.id, current.number)?.at_ms;
         // A value that had already expired when it was stored has no lifetime from which to compute a renewal.
-        if until_ms <= current.created_at_ms {
-            return None;
-        }
-        Some(Validity { from_ms: current.created_at_ms, until_ms })
+        (until_ms > current.created_at_ms).then_some(Validity { from_ms: current.created_at_ms, until_ms })
     }
 
     /// When the secret's last rotation finished, if it was started because of the secret's age and did not succeed.
     fn failed_scheduled_rotation_ms(&self, secret: &Secret) -> Option<i64> {
         let last = self.rotations_of(&secret.id).max_by_key(|rotation| (rotation.started_at_ms, rotation.to))?;
         let has_failed = matches!(last.phase, RotationPhase::RolledBack | RotationPhase::Failed);
-        if has_failed && last.cause == RotationCause::Age { Some(last.finished_at_ms) } else { None }
+        (has_failed && last.cause == RotationCause::Age).then_some(last.finished_at_ms)
     }
 }

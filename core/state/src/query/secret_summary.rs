@@ -37,9 +37,7 @@ impl State {
     /// fetch them all. The login credentials of external sources are stored as secrets too, but are neither included
     /// nor counted.
     pub fn secret_summary(&self, now_ms: i64) -> SecretSummary<'_> {
-        let from_start = "";
-        let sources: BTreeSet<&SecretId> =
-            self.secrets_by_name(SOURCE_PREFIX, from_start).map(|source| &source.id).collect();
+        let sources: BTreeSet<&SecretId> = self.secrets_with_prefix(SOURCE_PREFIX).map(|source| &source.id).collect();
         let mut included = self.secrets_with_problems();
         included.extend(self.expiring_secrets(now_ms));
         included.retain(|id| self.secrets().contains_key(id) && !sources.contains(id));
@@ -119,7 +117,7 @@ impl State {
         let is_replaced_in_time = secret.schedule.as_deref().is_some_and(Schedule::rotates_by_age)
             && secret.max_age_ms > 0
             && current.created_at_ms.saturating_add_unsigned(secret.max_age_ms) <= expires_at_ms;
-        if is_replaced_in_time && now_ms < expires_at_ms { None } else { Some(expires_at_ms) }
+        (!is_replaced_in_time || now_ms >= expires_at_ms).then_some(expires_at_ms)
     }
 
     /// The secrets that may need attention for a reason other than their age, their expiry or being unused. The result

@@ -37,7 +37,7 @@ impl State {
         let service = self.find_service(&copy.service).ok()?;
         // `find_service` also matches ids and ignores case, and the name may since belong to another kind of service.
         let is_sync_service = service.spec.name == copy.service && service.spec.run.executor.is_swarm();
-        if is_sync_service { Some(service) } else { None }
+        is_sync_service.then_some(service)
     }
 
     /// Returns the secrets that the task is still copying into its Docker Swarm.

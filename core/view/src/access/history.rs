@@ -42,12 +42,12 @@ impl TimeSpan {
     pub(crate) fn overlap(self, other: Self) -> Option<Self> {
         let from_ms = self.from_ms.max(other.from_ms);
         let until_ms = self.until_ms.min(other.until_ms);
-        if from_ms <= until_ms { Some(Self { from_ms, until_ms }) } else { None }
+        (from_ms <= until_ms).then_some(Self { from_ms, until_ms })
     }
 
     /// The end of the period, or `None` if it has no end.
     pub fn end_ms(self) -> Option<i64> {
-        if self.until_ms == i64::MAX { None } else { Some(self.until_ms) }
+        (self.until_ms != i64::MAX).then_some(self.until_ms)
     }
 }
 

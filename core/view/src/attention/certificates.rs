@@ -206,7 +206,7 @@ fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) 
 /// Reports each rotation of the managers' disk encryption keys (DEKs) that cannot finish because a manager is down.
 fn report_blocked_dek_rotations(view: &ClusterView, findings: &mut Findings) {
     for rotation in key_changes::dek_rotations(view) {
-        let (_, unreachable) = rotation.pending_hostnames();
+        let unreachable = rotation.unreachable_hostnames();
         if unreachable.is_empty() {
             continue;
         }

@@ -2,12 +2,11 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::FileRecord;
+use wardroom_api::{ClusterView, VersionScope};
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::{self, Copies};
-use crate::secrets::ALL_VERSIONS;
 use crate::{format, secrets, time};
 
 /// At most this many secrets get a finding of their own because nothing can confirm that they were erased from some
@@ -47,7 +46,7 @@ fn report_old_templates(view: &ClusterView, findings: &mut Findings) {
         return;
     }
     let revoked_secrets = view.secrets.values().filter(|secret| secret.current == 0);
-    let templates = revoked_secrets.flat_map(|secret| Copies::find(view, &secret.id, ALL_VERSIONS).old_templates);
+    let templates = revoked_secrets.flat_map(|secret| Copies::find(view, &secret.id, VersionScope::All).old_templates);
     let locations = copies::locations(view, templates);
     if !locations.is_empty() {
         let what = "templates on workers that run an older release may contain revoked secrets";

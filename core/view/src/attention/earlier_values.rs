@@ -95,7 +95,7 @@ fn why_outdated<'a>(
     let delivery = secrets::file_record(view, task, file)?;
     let had_time_to_read =
         secrets::is_verified_delivery(delivery) && now_ms >= delivery.since_ms.saturating_add(time_to_reread_ms);
-    if had_time_to_read { Some((&file.secret_id, Cause::Rotated)) } else { None }
+    had_time_to_read.then_some((file.secret_id.as_str(), Cause::Rotated))
 }
 
 /// The name of a secret, or its id if the name is unknown. A view that has only a summary of the secrets may lack the

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, Node, NodeState, Rotation, RotationPhase, Secret, TaskState, VersionState};
+use wardroom_api::{ClusterView, VersionScope};
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::swarm;
@@ -170,7 +170,9 @@ fn old_value_fix_command(view: &ClusterView, rotation: &Rotation, version: u32) 
     let Rotation { secret_id, secret_name: name, .. } = rotation;
     if view.secrets.get(secret_id).is_some_and(|secret| secret.current == version) {
         format!("wardroom secret rotate --erase-old {name}")
-    } else if credentials::pending_withdrawals_of_version(view, secret_id, version).iter().any(credentials::still_works)
+    } else if credentials::pending_withdrawals_of_version(view, secret_id, VersionScope::One(version))
+        .iter()
+        .any(credentials::still_works)
     {
         // Revoking the version would withdraw the credential from the programs that still use it.
         format!("wardroom secret exposure {name}@{version}")

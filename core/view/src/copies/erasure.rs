@@ -3,16 +3,16 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{Rotation, Secret};
+use wardroom_api::{ClusterView, VersionScope};
 
 use super::{Copies, is_machine_removed, locations};
-use crate::secrets::{self, ALL_VERSIONS};
+use crate::secrets;
 
 /// What remains of a value that should be erased.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ErasureStatus {
-    /// The versions that the managers still store or that still have copies. The erasure is complete if this is empty.
+    /// The versions that the managers still store or that still have copies.
     pub remaining_versions: BTreeSet<u32>,
     /// The numbers of the versions under which the managers still store the value that should be erased.
     pub stored_versions: BTreeSet<u32>,
@@ -24,18 +24,19 @@ pub struct ErasureStatus {
 }
 
 impl ErasureStatus {
-    /// Finds what remains after `version` was revoked, or all versions if it is 0. Other versions with the same value,
+    /// Finds what remains after `version` was revoked. Other versions with the same value,
     /// which a rollback creates, count too.
-    pub fn after_revoke(view: &ClusterView, secret_id: &str, version: u32) -> Self {
+    pub fn after_revoke(view: &ClusterView, secret_id: &str, version: VersionScope) -> Self {
         let mut erasure = Self::default();
         // The revocation has deleted the stored value of `version`, so only its copies can remain. The other versions
         // below may still be stored.
-        let implied_version = version;
-        erasure.add_copies(view, &Copies::find(view, secret_id, version), version, implied_version);
+        erasure.add_copies(view, &Copies::find(view, secret_id, version), version, version);
 
-        if let Some(secret) = view.secrets.get(secret_id) {
-            for other_version in versions_with_same_value(secret, version).filter(|number| *number != version) {
-                erasure.add_version(view, secret_id, other_version, implied_version);
+        if let VersionScope::One(revoked) = version
+            && let Some(secret) = view.secrets.get(secret_id)
+        {
+            for other_version in versions_with_same_value(secret, revoked).filter(|number| *number != revoked) {
+                erasure.add_version(view, secret_id, other_version, version);
             }
         }
         erasure
@@ -48,26 +49,27 @@ impl ErasureStatus {
     pub fn after_rotation(view: &ClusterView, rotation: &Rotation) -> Self {
         let Some(secret) = view.secrets.get(&rotation.secret_id) else {
             // The secret has been removed since the rotation, so none of its values may remain.
-            return Self::after_revoke(view, &rotation.secret_id, ALL_VERSIONS);
+            return Self::after_revoke(view, &rotation.secret_id, VersionScope::All);
         };
 
         let mut erasure = Self::default();
+        let replaced = VersionScope::One(rotation.from);
         let versions_to_erase = versions_to_erase(view, secret, rotation);
         for number in secret.versions.iter().map(|version| version.number).filter(|number| *number <= rotation.to) {
             if versions_to_erase.contains(&number) {
-                erasure.add_version(view, &secret.id, number, rotation.from);
+                erasure.add_version(view, &secret.id, number, replaced);
             } else if number < rotation.to {
                 // This version has a different value, which the managers may keep for a rollback. So we count only the
                 // copies that should not exist, and ignore machines that are merely suspected of having one.
                 let copies = Copies { suspect_machines: Vec::new(), ..unwanted_copies(view, &secret.id, number) };
-                erasure.add_copies(view, &copies, number, rotation.from);
+                erasure.add_copies(view, &copies, VersionScope::One(number), replaced);
             }
         }
 
         // A Docker Swarm stops listing a version once it has removed it, but copies of that version may remain.
         let has_replaced_a_version = rotation.from > 0;
         if has_replaced_a_version && secret.version(rotation.from).is_none() {
-            erasure.add_version(view, &secret.id, rotation.from, rotation.from);
+            erasure.add_version(view, &secret.id, rotation.from, replaced);
         }
         erasure
     }
@@ -78,14 +80,14 @@ impl ErasureStatus {
         let with_current_value: BTreeSet<u32> = versions_with_same_value(secret, secret.current).collect();
         for version in secret.versions.iter().filter(|version| !with_current_value.contains(&version.number)) {
             // No single version is implied, so the location of every file names its version.
-            erasure.add_version(view, &secret.id, version.number, ALL_VERSIONS);
+            erasure.add_version(view, &secret.id, version.number, VersionScope::All);
         }
         erasure
     }
 
     /// Whether nothing remains of the value, so that it may be reported as erased.
     pub fn is_complete(&self) -> bool {
-        self.remaining_versions.is_empty()
+        self.remaining_versions.is_empty() && self.pending_locations.is_empty() && self.lost_locations.is_empty()
     }
 
     /// Lists the versions of which something remains, such as `v1 and v3`.
@@ -96,28 +98,38 @@ impl ErasureStatus {
     /// Adds what remains of version `number`: its stored value, if the managers still have it, and its copies.
     /// While the value is stored, only the copies that should have been erased count. The locations name their version,
     /// unless it is `implied_version`.
-    fn add_version(&mut self, view: &ClusterView, secret_id: &str, number: u32, implied_version: u32) {
+    fn add_version(&mut self, view: &ClusterView, secret_id: &str, number: u32, implied_version: VersionScope) {
         let copies = if secrets::is_value_stored(view, secret_id, number) {
             self.stored_versions.insert(number);
             self.remaining_versions.insert(number);
             unwanted_copies(view, secret_id, number)
         } else {
-            Copies::find(view, secret_id, number)
+            Copies::find(view, secret_id, VersionScope::One(number))
         };
-        self.add_copies(view, &copies, number, implied_version);
+        self.add_copies(view, &copies, VersionScope::One(number), implied_version);
     }
 
-    /// If there are `copies` of version `number`, marks that version as remaining and adds their locations.
+    /// If there are `copies` of `version`, marks that version as remaining and adds their locations.
     ///
     /// `implied_version` is the version that the message to the user already names. The location of a file with any
     /// other version gets a suffix such as ` (v2)`.
-    fn add_copies(&mut self, view: &ClusterView, copies: &Copies<'_>, number: u32, implied_version: u32) {
+    fn add_copies(
+        &mut self,
+        view: &ClusterView,
+        copies: &Copies<'_>,
+        version: VersionScope,
+        implied_version: VersionScope,
+    ) {
         if copies.is_empty() {
             return;
         }
-        self.remaining_versions.insert(number);
+        let files = copies.pending.iter().chain(&copies.lost);
+        self.remaining_versions.extend(files.map(|file| file.version).chain(version.number()));
 
-        let suffix = if number == implied_version { String::new() } else { format!(" (v{number})") };
+        let suffix = match version {
+            VersionScope::One(number) if version != implied_version => format!(" (v{number})"),
+            _ => String::new(),
+        };
         for location in copies.pending_file_locations(view) {
             self.pending_locations.insert(location + &suffix);
         }
@@ -147,7 +159,7 @@ fn versions_to_erase(view: &ClusterView, secret: &Secret, rotation: &Rotation) -
 /// Finds the copies of a version that should not exist. As long as the managers store the version, this leaves out the
 /// files that nobody was asked to erase: those that tasks still use, rendered files, and copies in Docker Swarms.
 fn unwanted_copies<'a>(view: &'a ClusterView, secret_id: &str, number: u32) -> Copies<'a> {
-    let mut copies = Copies::find(view, secret_id, number);
+    let mut copies = Copies::find(view, secret_id, VersionScope::One(number));
     if secrets::is_value_stored(view, secret_id, number) {
         copies.pending.retain(|file| file.erasure_pending);
         copies.lost.retain(|copy| !super::is_rendered_or_synced(copy));

@@ -1,5 +1,6 @@
 //! Tests what counts as a copy that is left.
 
+use wardroom_api::VersionScope;
 use wardroom_api::v1::{Cluster, Node, Rotation, Secret, SecretValues, Task, VersionState};
 
 use super::tests::unconfirmed_copy;
@@ -49,9 +50,10 @@ const CURRENT: (VersionState, u32) = (VersionState::Current, 0);
 fn a_value_is_left_while_another_version_has_it() {
     let mut view = view(&[SUPERSEDED, SUPERSEDED, (VersionState::Destroyed, 1), CURRENT]);
     add(&mut view, file(1, FileRecordState::Present, false));
-    for erasure in
-        [ErasureStatus::after_revoke(&view, "s", 3), ErasureStatus::after_rotation(&view, &erasing_rotation(3))]
-    {
+    for erasure in [
+        ErasureStatus::after_revoke(&view, "s", VersionScope::One(3)),
+        ErasureStatus::after_rotation(&view, &erasing_rotation(3)),
+    ] {
         let expected =
             ErasureStatus { remaining_versions: [1].into(), stored_versions: [1].into(), ..ErasureStatus::default() };
         assert_eq!(erasure, expected, "no receipt will come for a pinned file");
@@ -91,7 +93,7 @@ fn a_suspect_machine_may_have_the_values_of_its_time() {
         };
         let mut view = view(&[DESTROYED; 3]);
         view.cluster = Some(Cluster { suspect_machines: vec![machine], ..Cluster::default() });
-        let erasure = ErasureStatus::after_revoke(&view, "s", version);
+        let erasure = ErasureStatus::after_revoke(&view, "s", VersionScope::from_proto(version));
         assert_eq!(
             (erasure.pending_locations.len(), erasure.lost_locations.len()),
             (pending, lost),
@@ -111,9 +113,9 @@ fn a_worker_of_an_earlier_release_may_keep_the_value_in_a_template() {
         &mut view,
         FileRecord { secret_id: "u".into(), target: "url".into(), ..file(1, FileRecordState::Present, false) },
     );
-    assert!(ErasureStatus::after_revoke(&view, "s", 0).is_complete());
+    assert!(ErasureStatus::after_revoke(&view, "s", VersionScope::All).is_complete());
     view.nodes.values_mut().for_each(|node| node.version = "0.4.0".into());
     let location = "the template url of web.1 on w1, until that node is upgraded".to_owned();
-    assert_eq!(ErasureStatus::after_revoke(&view, "s", 0).pending_locations, [location].into());
+    assert_eq!(ErasureStatus::after_revoke(&view, "s", VersionScope::All).pending_locations, [location].into());
     assert!(visible_findings(&view, 0).iter().any(|finding| finding.why == "web.1 on w1"));
 }

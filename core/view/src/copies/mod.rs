@@ -45,11 +45,10 @@ pub mod swarm;
 
 use std::collections::BTreeSet;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, FileRecordState, Kind, Secret, SuspectMachine, Version};
+use wardroom_api::{ClusterView, VersionScope};
 
 pub use self::erasure::ErasureStatus;
-use crate::secrets::{ALL_VERSIONS, matches_version};
 use crate::{format, legacy, members};
 
 /// The kinds of objects that a view must contain for this module to find every copy of a secret's value.
@@ -75,9 +74,9 @@ pub struct Copies<'a> {
 }
 
 impl<'a> Copies<'a> {
-    /// Finds the copies of one version of a secret, or of all its versions if `version` is 0. Machines that may have
-    /// the value unrecorded, such as former managers, are found only if the view still lists the version.
-    pub fn find(view: &'a ClusterView, secret_id: &str, version: u32) -> Self {
+    /// Finds the copies of one version of a secret, or of all its versions. Machines that may have the value
+    /// unrecorded, such as former managers, are found only if the view still lists the version.
+    pub fn find(view: &'a ClusterView, secret_id: &str, version: VersionScope) -> Self {
         let listed_versions: &[Version] = match view.secrets.get(secret_id) {
             Some(secret) => &secret.versions,
             None => &[],
@@ -87,18 +86,18 @@ impl<'a> Copies<'a> {
 
     /// Finds the copies of all versions of `secret`. This also works after the secret was removed from the view.
     pub fn find_for_all_versions(view: &'a ClusterView, secret: &Secret) -> Self {
-        Self::collect(view, &secret.id, &secret.versions, ALL_VERSIONS)
+        Self::collect(view, &secret.id, &secret.versions, VersionScope::All)
     }
 
-    /// Collects the copies of the `requested` version, or of all versions if it is 0.
+    /// Collects the copies of the `requested` versions.
     ///
     /// `listed_versions` are the secret's versions. We need their creation times, because a machine that left the
     /// cluster can only have values that existed at that time.
-    fn collect(view: &'a ClusterView, secret_id: &str, listed_versions: &[Version], requested: u32) -> Self {
+    fn collect(view: &'a ClusterView, secret_id: &str, listed_versions: &[Version], requested: VersionScope) -> Self {
         let mut copies = Self::default();
 
         let unconfirmed_copies = view.unconfirmed_copies.owned_by(secret_id);
-        for copy in unconfirmed_copies.filter(|copy| matches_version(requested, copy.version)) {
+        for copy in unconfirmed_copies.filter(|copy| requested.includes(copy.version)) {
             if can_confirm_erasure(view, copy) {
                 copies.pending.push(copy);
             } else {
@@ -108,7 +107,7 @@ impl<'a> Copies<'a> {
 
         // A task has the value either in a file of its own, or inserted into an expanded template.
         let files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
-        for file in files.filter(|file| matches_version(requested, file.version)) {
+        for file in files.filter(|file| requested.includes(file.version)) {
             let is_erasure_confirmed = file.state() == FileRecordState::Erased && !file.erasure_pending;
             if is_erasure_confirmed {
                 copies.old_templates.extend(legacy::templates_left_behind(view, file));
@@ -118,7 +117,7 @@ impl<'a> Copies<'a> {
         }
 
         for machine in suspect_machines(view) {
-            let mut versions = listed_versions.iter().filter(|version| matches_version(requested, version.number));
+            let mut versions = listed_versions.iter().filter(|version| requested.includes(version.number));
             if versions.any(|version| may_have_value(machine, secret_id, version)) {
                 copies.suspect_machines.push(machine);
             }
@@ -191,7 +190,7 @@ pub(crate) fn may_have_value(machine: &SuspectMachine, secret_id: &str, version:
         return false;
     }
     let mut write_offs = machine.written_off.iter().filter(|write_off| write_off.secret_id == secret_id);
-    !write_offs.any(|write_off| matches_version(write_off.version, version.number))
+    !write_offs.any(|write_off| VersionScope::from_proto(write_off.version).includes(version.number))
 }
 
 /// Whether we can still expect a confirmation that `copy` was erased.
@@ -297,9 +296,9 @@ pub(crate) mod tests {
                 unconfirmed_copies: [("c".to_owned(), unconfirmed_copy(1, files))].into(),
                 ..ClusterView::default()
             };
-            let copies = Copies::find(&view, "s", ALL_VERSIONS);
+            let copies = Copies::find(&view, "s", VersionScope::All);
             assert_eq!((copies.pending.len(), copies.lost.len()), if is_awaited { (1, 0) } else { (0, 1) });
-            assert!(Copies::find(&view, "s", 2).is_empty());
+            assert!(Copies::find(&view, "s", VersionScope::One(2)).is_empty());
         }
     }
 }

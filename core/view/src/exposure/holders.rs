@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::RunnerHostname;
 use wardroom_api::audit::{DOCKER_SWARM, Receipt, ReceiptKind};
 use wardroom_api::v1::{AuditRecord, FileRecord, Secret};
-use wardroom_api::{ClusterView, service_of};
+use wardroom_api::{ClusterView, VersionScope, service_of};
 
 use crate::copies::{self, Copies};
 use crate::format;
@@ -54,7 +54,7 @@ impl Holder {
 
     /// When this service or runner last had the leaked value, or `None` if it may still have it.
     pub fn until_ms(&self) -> Option<i64> {
-        if self.remaining_file_hosts.is_empty() { Some(self.last_report_ms) } else { None }
+        self.remaining_file_hosts.is_empty().then_some(self.last_report_ms)
     }
 
     /// Describes when the holder had the value, such as `3 Nov 09:12 until now`.
@@ -163,7 +163,7 @@ pub(super) fn find_holders(
 
     // The remaining copies show who may still have it.
     for version in versions {
-        let remaining = Copies::find(view, &secret.id, *version);
+        let remaining = Copies::find(view, &secret.id, VersionScope::One(*version));
         for file in remaining.pending.into_iter().chain(remaining.lost).chain(remaining.old_templates) {
             let hostname = copies::hostname(view, file);
             for task in task_names(file) {

@@ -300,7 +300,7 @@ fn audit_log_complete_since_ms(records: &[&AuditRecord]) -> Option<i64> {
     let since_last_gap = records.chunk_by(|older, newer| older.sequence + 1 == newer.sequence).next_back()?;
     let first_record = since_last_gap[0];
     let are_earlier_records_missing = first_record.sequence > 1;
-    if are_earlier_records_missing { Some(first_record.at_ms) } else { None }
+    are_earlier_records_missing.then_some(first_record.at_ms)
 }
 
 /// The audit records from the creation of the value until another secret was created with the same name.

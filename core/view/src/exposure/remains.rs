@@ -3,10 +3,9 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::v1::{AuditRecord, FileRecord, Secret, TaskState};
-use wardroom_api::{ClusterView, service_of};
+use wardroom_api::{ClusterView, VersionScope, service_of};
 
 use crate::backups::{self, BackupWithValue};
-use crate::secrets::matches_version;
 use crate::{format, reads, time};
 
 /// Something that will still have a value after its erasure, and what to do about it.
@@ -17,12 +16,16 @@ pub struct Remainder {
     pub advice: String,
 }
 
-/// Predicts what will still have the value after `version` is revoked, or all versions if it is 0. `records` must be
-/// all audit records, oldest first.
-pub fn after_revocation(view: &ClusterView, secret: &Secret, version: u32, records: &[&AuditRecord]) -> Vec<Remainder> {
+/// Predicts what will still have the value after `version` is revoked. `records` must be all audit records, oldest first.
+pub fn after_revocation(
+    view: &ClusterView,
+    secret: &Secret,
+    version: VersionScope,
+    records: &[&AuditRecord],
+) -> Vec<Remainder> {
     let mut remainders = Vec::new();
 
-    let files = files_in_use(view, &secret.id, |number| matches_version(version, number));
+    let files = files_in_use(view, &secret.id, |number| version.includes(number));
     let task_ids: BTreeSet<&String> = files.iter().map(|file| &file.task_id).collect();
     if !task_ids.is_empty() {
         let services: BTreeSet<String> = files.iter().map(|file| service_of(&file.task_name).to_owned()).collect();
@@ -71,10 +74,10 @@ pub fn files_in_use<'a>(
         .collect()
 }
 
-/// The numbers of the versions that have the same value as version `number`. If the secret has no such version, as for
-/// the number 0, all its versions are returned.
-pub fn versions_with_same_value(secret: &Secret, number: u32) -> Vec<u32> {
-    match secret.version(number) {
+/// The numbers of the versions that have the same value as those in `scope`. If the secret has no such version, all its
+/// versions are returned.
+pub fn versions_with_same_value(secret: &Secret, scope: VersionScope) -> Vec<u32> {
+    match scope.number().and_then(|number| secret.version(number)) {
         Some(version) => secret.versions_with_value_of(version).map(|other| other.number).collect(),
         None => secret.versions.iter().map(|version| version.number).collect(),
     }

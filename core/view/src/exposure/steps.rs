@@ -2,9 +2,9 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::ClusterView;
 use wardroom_api::service_of;
 use wardroom_api::v1::{CredentialUseEnd, Secret, TaskState};
+use wardroom_api::{ClusterView, VersionScope};
 
 use super::remains::{self, list_or_count};
 use super::{Exposure, UNKNOWN_TIME_MS, credential_steps, format_time};
@@ -184,10 +184,7 @@ fn describe_use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -
         view.unconfirmed_copies.owned_by(&secret.id).filter(|copy| leak.versions.contains(&copy.version));
     let users = copies::swarm::users(leaked_copies).filter(|user| user.service.tasks > 0);
     let names: Vec<String> = users.map(|user| user.service.name.clone()).collect();
-    if names.is_empty() {
-        return None;
-    }
-    Some(format!("still used by {} in the Docker Swarm", copies::abbreviated_list(&names)))
+    (!names.is_empty()).then(|| format!("still used by {} in the Docker Swarm", copies::abbreviated_list(&names)))
 }
 
 /// Checks that no running program still uses the leaked value, which it may have read into its memory.
@@ -279,7 +276,7 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
         // the view no longer lists.
         let copies = Copies {
             suspect_machines: leak.suspect_machines.iter().collect(),
-            ..Copies::find(view, &secret.id, *number)
+            ..Copies::find(view, &secret.id, VersionScope::One(*number))
         };
         pending.extend(copies.pending_locations(view));
         lost.extend(copies.lost_locations(view));

@@ -152,7 +152,7 @@ impl AuditIndex {
 fn find_cause(latest_changes: &LatestChanges<'_>, receipt: &Receipt<'_>, receipt_at_ms: i64) -> Option<u64> {
     let objects = [("secret", receipt.secret), ("service", service_of(receipt.task)), ("node", receipt.hostname)];
     let change = objects.iter().filter_map(|object| latest_changes.get(object)).max_by_key(|change| change.sequence)?;
-    if receipt_at_ms - change.at_ms < MAX_EFFECT_DELAY_MS { Some(change.sequence) } else { None }
+    (receipt_at_ms - change.at_ms < MAX_EFFECT_DELAY_MS).then_some(change.sequence)
 }
 
 /// Whether two consecutive records are a renewal, which removes an operator and adds it again at the same time.

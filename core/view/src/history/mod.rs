@@ -6,8 +6,8 @@ use wardroom_api::audit::{AutolockTurnedOn, DOCKER_SWARM, Event, Receipt, Receip
 use wardroom_api::v1::{AuditRecord, Election};
 use wardroom_api::{CONFIG, ClusterView, SOURCE};
 
+use crate::format;
 use crate::managers::elections;
-use crate::{format, time};
 
 /// A leader's voluntary step-down is written to the audit log only after its successor is elected. We treat such a
 /// record as the cause of an election if it follows the election within this time.
@@ -365,11 +365,6 @@ fn was_handed_over(view: &ClusterView, election: &Election) -> bool {
     records_since_election
         .filter(|record| record.at_ms - election.at_ms < STEP_DOWN_RECORD_DELAY_MS)
         .any(|record| record.action == "leader.step-down" && record.object == winner)
-}
-
-/// Describes the time before an election, such as `400ms without a leader`. Empty if `gap_ms` is 0.
-pub fn describe_leaderless_time(gap_ms: u64) -> String {
-    if gap_ms == 0 { String::new() } else { format!("{} without a leader", time::precise_duration(gap_ms)) }
 }
 
 #[cfg(test)]

@@ -56,18 +56,9 @@ impl KeyChange {
         self.done_count() == self.nodes.len()
     }
 
-    /// Returns two lists of hostnames: all nodes that have not finished the key change, and the unreachable ones among
-    /// them.
-    pub fn pending_hostnames(&self) -> (Vec<&str>, Vec<&str>) {
-        let mut pending = Vec::new();
-        let mut unreachable = Vec::new();
-        for node in self.nodes.iter().filter(|node| !node.is_done()) {
-            pending.push(node.hostname.as_str());
-            if node.is_unreachable {
-                unreachable.push(node.hostname.as_str());
-            }
-        }
-        (pending, unreachable)
+    /// The hostnames of the nodes that have not finished the key change and are unreachable.
+    pub(crate) fn unreachable_hostnames(&self) -> Vec<&str> {
+        self.nodes.iter().filter(|node| !node.is_done() && node.is_unreachable).map(|node| &*node.hostname).collect()
     }
 
     /// Returns the number of nodes that are done and the number of all nodes.
@@ -312,7 +303,7 @@ mod tests {
             index: 0,
             nodes: sort_pending_first(vec![part("a", 1), part("c", 0), part("b", 0)]),
         };
-        assert_eq!(change.pending_hostnames(), (vec!["b", "c"], vec!["c"]));
+        assert_eq!(change.unreachable_hostnames(), ["c"]);
         assert_eq!((change.done_and_total(), change.is_done()), ((1, 3), false));
     }
 }

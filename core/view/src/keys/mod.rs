@@ -97,13 +97,13 @@ impl<'a> ManagerKeyInfo<'a> {
     /// The manager's live status if it is in the middle of a DEK rotation, and otherwise `None`.
     pub fn dek_rotation_status(&self) -> Option<&'a KeyStatus> {
         let status = self.live_status()?;
-        if status.pending_dek_epoch > 0 { Some(status) } else { None }
+        (status.pending_dek_epoch > 0).then_some(status)
     }
 
     /// The problem with its keys that the manager currently reports, if any.
     pub fn problem(&self) -> Option<&'a str> {
         let problem = &self.live_status()?.trouble;
-        if problem.is_empty() { None } else { Some(problem) }
+        (!problem.is_empty()).then_some(problem)
     }
 
     /// If this manager still needs an unlock key other than the cluster's current one, returns that key's sequence
@@ -112,11 +112,7 @@ impl<'a> ManagerKeyInfo<'a> {
         let manager_epoch = self.unlock_epoch();
         let cluster_epoch = confirmed_unlock_epoch(view);
         let are_both_known = manager_epoch > 0 && cluster_epoch > 0;
-        if self.needs_unlock_key() && are_both_known && manager_epoch != cluster_epoch {
-            Some(manager_epoch)
-        } else {
-            None
-        }
+        (self.needs_unlock_key() && are_both_known && manager_epoch != cluster_epoch).then_some(manager_epoch)
     }
 }
 

@@ -34,7 +34,11 @@ impl GrantEdit {
         edits
     }
 
-    pub fn new(service: &str, grant: Grant, is_added: bool) -> Self {
+    pub fn added(service: &str, grant: Grant) -> Self {
+        Self::new(service, grant, true)
+    }
+
+    fn new(service: &str, grant: Grant, is_added: bool) -> Self {
         Self { service: service.to_owned(), step_subject: format!("secret {}", grant.secret_name), grant, is_added }
     }
 }

@@ -3,13 +3,12 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{Plan, PlanAction, PlanStep, Role, Secret};
+use wardroom_api::{ClusterView, VersionScope};
 
 use super::subject::StepSubject;
 use super::{PlanLine, Verb};
 use crate::copies::swarm;
-use crate::secrets::{ALL_VERSIONS, matches_version};
 use crate::{Capabilities, format, secrets, sources};
 
 /// If there are more workers or secrets than this, a line counts them instead of naming them.
@@ -19,15 +18,13 @@ const MAX_NAMES: usize = 3;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedRevocation {
     pub secret_id: String,
-    /// The version to revoke, or 0 for all versions.
-    pub version: u32,
+    pub version: VersionScope,
 }
 
 /// A secret that a planned change revokes, together with which of its versions.
 struct RevokedVersions<'a> {
     secret: &'a Secret,
-    /// The version to revoke, or 0 for all versions.
-    version: u32,
+    version: VersionScope,
 }
 
 /// Removes the steps of the revocations from the plan, and returns lines that summarize them. Steps that are not
@@ -79,7 +76,7 @@ fn condense_destroyed_versions(
     let mut numbers = Vec::new();
     for revocation in revoked {
         for version in &revocation.secret.versions {
-            if version.has_value() && matches_version(revocation.version, version.number) {
+            if version.has_value() && revocation.version.includes(version.number) {
                 numbers.push(version.number);
             }
         }
@@ -120,7 +117,7 @@ fn condense_erased_files(plan: &mut Plan, revoked: &[RevokedVersions<'_>], view:
     for revocation in revoked {
         files += view
             .file_records_of_secret(&revocation.secret.id)
-            .filter(|file| secrets::may_be_in_memory(file) && matches_version(revocation.version, file.version))
+            .filter(|file| secrets::may_be_in_memory(file) && revocation.version.includes(file.version))
             .filter(|file| hostnames.contains(view.hostname(&file.node_id)))
             .count();
     }
@@ -153,7 +150,7 @@ fn condense_affected_services(
     let removed_subjects: BTreeSet<StepSubject<'_>> = removed_steps.iter().map(StepSubject::of).collect();
     names.retain(|name| removed_subjects.contains(&StepSubject::Service(name)));
 
-    let removes_grants = revoked.iter().all(|revocation| revocation.version == ALL_VERSIONS);
+    let removes_grants = revoked.iter().all(|revocation| revocation.version == VersionScope::All);
     let text = match names.len() {
         0 => return None,
         1 if removes_grants => "its grant is removed; its programs may fail",

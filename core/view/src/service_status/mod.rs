@@ -102,8 +102,7 @@ pub fn tasks_by_service(view: &ClusterView) -> BTreeMap<&str, Vec<&Task>> {
 /// The status of a service, including the outcome of its last update.
 pub fn of_service(view: &ClusterView, service: &Service, now_ms: i64) -> ServiceStatus {
     let tasks: Vec<&Task> = view.tasks_of_service(&service.id).collect();
-    let ignored_update = None;
-    evaluate(view, service, &tasks, ignored_update, now_ms)
+    evaluate(view, service, &tasks, None, now_ms)
 }
 
 /// Computes the status of a service from its `tasks` and from the outcome of its last update.

@@ -375,10 +375,7 @@ impl ServiceContext<'_> {
             .copied()
             .filter(|other| other.generation == task.generation && creation_order(other) < creation_order(task))
             .max_by_key(|other| creation_order(other))?;
-        if !has_failed(previous_task) {
-            return None;
-        }
-        Some(self.failure(self.describe_task_failure(previous_task), Advice::ReadLogs))
+        has_failed(previous_task).then(|| self.failure(self.describe_task_failure(previous_task), Advice::ReadLogs))
     }
 
     /// The state of a slot whose last task ended by itself. The restart policy decides whether that is a failure.

@@ -230,8 +230,7 @@ pub fn explain_swarm_service(view: &ClusterView, name: &str, secret_id: &str) ->
     };
 
     let sync_service = copies::swarm::sync_service_of(view, user.copy)?;
-    let only_task_id = None;
-    let mut explanation = explain(view, &sync_service.id, secret_id, only_task_id);
+    let mut explanation = explain(view, &sync_service.id, secret_id, None);
     // The explanation covers every Swarm service that has the secret. Keep only the requested one, plus the tasks of
     // the service in wardroom that does the syncing (only those have a task id).
     explanation.tasks.retain(|chain| !chain.task_id.is_empty() || chain.task_name == name);

@@ -88,7 +88,7 @@ impl Job {
         }
 
         let is_stream = is_stdin || std::fs::metadata(template).is_ok_and(|metadata| !metadata.is_file());
-        let template_copy = if is_stream { Some(copy_to_memory(template)?) } else { None };
+        let template_copy = is_stream.then(|| copy_to_memory(template)).transpose()?;
         let template = match &template_copy {
             Some(copy) => format!("/proc/self/fd/{}", copy.as_raw_fd()).into(),
             None => template.to_owned(),

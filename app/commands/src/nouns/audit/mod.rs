@@ -182,8 +182,7 @@ pub async fn newest_records(session: &Session) -> Result<(u64, Vec<v1::AuditReco
 }
 
 fn audit_feed(session: &Session) -> WatchFeed {
-    let with_managers = false;
-    WatchFeed::new(session.client.clone(), &[Kind::Audit], with_managers)
+    WatchFeed::new(session.client.clone(), &[Kind::Audit])
 }
 
 /// Prints the existing `records`, which were read at the Raft index `index`, and then new ones until the command is

@@ -60,8 +60,7 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
     let request = v1::BackupRequest { passphrase, ..request };
     let written = if is_stdout {
         let parts = request_stream(&session.client, request).await?;
-        let hide_progress = |_| {};
-        let written = copy(parts, &mut tokio::io::stdout(), hide_progress, Report::from).await?;
+        let written = copy(parts, &mut tokio::io::stdout(), |_| {}, Report::from).await?;
         // The file name is empty because the backup went to standard output.
         record_backup(&session.client, &written, "").await;
         written

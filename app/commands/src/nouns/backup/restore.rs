@@ -55,15 +55,13 @@ const QUEUED_CHUNKS: usize = 4;
 /// `wardroom backup verify`: decrypts a backup on this machine, without a cluster, and prints what it contains. The
 /// decrypted data is not stored.
 pub fn verify(verify: &BackupVerify, input: &Input, output: &Output) -> Result<(), Report> {
-    let on_value = None;
-    let contents = credential::decrypt(&verify.credential, &verify.file, input, on_value)?;
+    let contents = credential::decrypt(&verify.credential, &verify.file, input, None)?;
     print_contents(verify, &contents, output)
 }
 
 /// `wardroom backup verify --record`: verifies a backup, and marks it as verified in the cluster's list of backups.
 pub async fn verify_and_record(verify: &BackupVerify, session: &mut Session) -> Result<(), Report> {
-    let on_value = None;
-    let contents = credential::decrypt(&verify.credential, &verify.file, &session.input, on_value)?;
+    let contents = credential::decrypt(&verify.credential, &verify.file, &session.input, None)?;
     print_contents(verify, &contents, &session.output)?;
     // The cluster id and the Raft index identify the backup.
     let backup = Some(v1::BackupRecord { index: contents.index, ..Default::default() });

@@ -199,8 +199,7 @@ fn apply_options(arguments: &BackupSchedule, before: Option<v1::BackupSchedule>)
 /// Waits for the first scheduled backup, which the leader writes as soon as a schedule is set. `index` is the Raft
 /// index at which the schedule was set. Fails if the leader reports that the backup failed.
 async fn wait_for_first_backup(index: u64, session: &mut Session) -> Result<v1::BackupRecord, Report> {
-    let with_managers = false;
-    let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Monitoring], with_managers);
+    let mut feed = WatchFeed::new(session.client.clone(), &[Kind::Monitoring]);
     let mut view = ClusterView::default();
     loop {
         view.apply_owned(next_message(&mut feed, &session.output).await?);

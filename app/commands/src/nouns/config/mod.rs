@@ -91,11 +91,9 @@ pub struct ConfigRotate {
 
 pub async fn create(create: &ConfigCreate, session: &mut Session) -> Result<(), Report> {
     let name = &create.name;
-    let value = if session.is_typed_later(&create.file) {
-        None
-    } else {
-        Some(config_data::read(&create.file, &session.input, &session.output)?)
-    };
+    let value = (!session.is_typed_later(&create.file))
+        .then(|| config_data::read(&create.file, &session.input, &session.output))
+        .transpose()?;
     let message = v1::CreateSecretRequest {
         name: format!("{CONFIG_PREFIX}{name}"),
         value,

@@ -108,8 +108,7 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
         batch::collect_error(&mut errors, result)?;
     }
 
-    let is_plan = false;
-    let Listing { table, document } = listing(import, &entries, &grants, is_plan);
+    let Listing { table, document } = listing(import, &entries, &grants, false);
     if session.output.is_json() {
         session.output.json(&document)?;
     } else {
@@ -161,8 +160,7 @@ fn plan(import: &ContextImport, entries: &[SwarmSecret], grants: &[v1::GrantChan
     for change in grants.iter().filter(|change| !change.add.is_empty()) {
         plan.step(PlanAction::Swap, &change.service, format!("gets {}", count(change.add.len(), "secret")));
     }
-    let is_plan = true;
-    plan.listing = Some(listing(import, entries, grants, is_plan));
+    plan.listing = Some(listing(import, entries, grants, true));
     plan
 }
 

@@ -469,7 +469,7 @@ async fn run_self_test(socket: &Path) -> Result<SelfTest, SelfTestError> {
     // A daemon that runs as root lets every user read the file. Any other daemon keeps it in a private directory.
     let daemon_user = daemon_user(socket);
     let may_read = geteuid().is_root() || daemon_user == ROOT_UID || daemon_user == geteuid().as_raw();
-    let test_file_read = if may_read { Some(check_test_file(&response.file)) } else { None };
+    let test_file_read = may_read.then(|| check_test_file(&response.file));
     Ok(SelfTest { response, test_file_read, unencrypted_swap: Vec::new(), is_drained: false })
 }
 

@@ -325,7 +325,7 @@ pub fn command(matches: &ArgMatches) -> Option<(&'static Command, bool)> {
 /// The command of a parsed line, if that line would change the cluster.
 pub fn change(matches: &ArgMatches) -> Option<&'static Command> {
     let (command, changes_cluster) = command(matches)?;
-    if changes_cluster { Some(command) } else { None }
+    changes_cluster.then_some(command)
 }
 
 #[cfg(test)]

@@ -83,7 +83,7 @@ pub(super) fn hint(path: &str, meaning: Meaning) -> Option<String> {
         Meaning::Refuse(hint) | Meaning::RefuseBecause(_, hint) => Some(hint.to_owned()),
         Meaning::Suggest(targets) => {
             let commands: Vec<&Command> = targets.iter().filter_map(|target| resolve_target(path, target)).collect();
-            if commands.is_empty() { None } else { Some(commands_hint(&commands)) }
+            (!commands.is_empty()).then(|| commands_hint(&commands))
         }
         Meaning::AliasOf(_)
         | Meaning::ForeignNoun(_)

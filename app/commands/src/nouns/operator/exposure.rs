@@ -86,7 +86,7 @@ impl AccessHistory {
                 exposed_values.push(ExposedValue { secret: secret.clone(), knowledge });
             }
         }
-        if past.has_departed() || !exposed_values.is_empty() { Some(exposed_values) } else { None }
+        (past.has_departed() || !exposed_values.is_empty()).then_some(exposed_values)
     }
 }
 

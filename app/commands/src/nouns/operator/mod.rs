@@ -20,6 +20,7 @@ use clap::Subcommand;
 use serde_json::json;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{Host, Labeled};
+use wardroom_ca::ExistingFile;
 use wardroom_ca::{Bundle, KeyRequest};
 use wardroom_keys::OsRandom;
 use wardroom_report::{Exit, Report, sanitize};
@@ -275,8 +276,7 @@ async fn add_with_certificate(add: &OperatorAdd, issuance: Issuance<'_>, session
         key: request.key,
         managers: answer.managers.clone(),
     };
-    let overwrite = false;
-    bundle.write(&out, overwrite).map_err(|error| {
+    bundle.write(&out, ExistingFile::Keep).map_err(|error| {
         let name = &add.name;
         Report::failure(error.to_string())
             .hint(format!("operator {name} has no key; create a new one with `wardroom operator renew {name}`"))
@@ -315,8 +315,7 @@ fn renew_own_context(bundle: &Bundle, session: &mut Session) -> Result<(), Repor
     };
     if Bundle::read(path).is_ok_and(|used| used.name == bundle.name) {
         let hint = "create the context again with the new file";
-        let overwrite = true;
-        bundle.write(path, overwrite).map_err(|error| Report::failure(error.to_string()).hint(hint))?;
+        bundle.write(path, ExistingFile::Replace).map_err(|error| Report::failure(error.to_string()).hint(hint))?;
         session.output.info(&format!("Context {context} now uses the new certificate."));
     }
     Ok(())

@@ -149,8 +149,7 @@ pub async fn list(session: &mut Session) -> Result<(), Report> {
     let view = session.view_requiring(FEATURE, &kinds).await?;
     let mut teams = access::teams(&view).to_vec();
     teams.sort_by(|a, b| natural_order(&a.name, &b.name));
-    let is_quiet = false;
-    session.output.list(&teams, is_quiet, |team| &team.name, |team| document(&view, team), || table(&view, &teams))
+    session.output.full_list(&teams, |team| document(&view, team), || table(&view, &teams))
 }
 
 fn table(view: &ClusterView, teams: &[v1::Team]) -> Table {

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 
 use clap::Args;
 use serde_json::{Value, json};
-use wardroom_api::Labeled;
 use wardroom_api::v1::{self, AuditFilter, AuditRecord};
+use wardroom_api::{Labeled, VersionScope};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_view::access::history::Reader;
 use wardroom_view::backups::BackupWithValue;
@@ -34,7 +34,7 @@ pub struct SecretExposure {
 
 /// `secret exposure`: reports who had access to one version of a secret, as text, as JSON or as a Markdown file.
 pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<(), Report> {
-    let (name, number) = split_version(&arguments.name)?;
+    let (name, version) = split_version(&arguments.name)?;
     // A missing secret is not an error yet, because the audit log may still describe a secret that was removed.
     let lookup = match session.secret(name).await {
         Err(report) if report.exit != Exit::NotFound => return Err(report),
@@ -44,10 +44,12 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
     let (_, records) = session.audit_records(AuditFilter::default()).await?;
     let records: Vec<&AuditRecord> = records.iter().collect();
 
-    // A `number` of 0 means that the user gave no `@N`. The name may then be that of a version. If not, the number
-    // stays 0, which selects the current version.
+    // Without `@N`, the name may be that of a version. If not, the number is 0, which selects the current version.
+    let number = version.to_proto();
     let (name, number) = match &lookup {
-        Ok(secret) if number == 0 => (secret.name.as_str(), later_version_named(secret, name).unwrap_or(0)),
+        Ok(secret) if version == VersionScope::All => {
+            (secret.name.as_str(), later_version_named(secret, name).unwrap_or(0))
+        }
         Ok(secret) => (secret.name.as_str(), number),
         Err(_) => (name, number),
     };
@@ -203,14 +205,13 @@ fn backup_json(backup: &BackupWithValue) -> Value {
 }
 
 /// Completes the JSON `document` of a revocation or rotation with the backups that still contain the erased value.
-/// `version` is the erased version, or 0 for all versions.
 ///
 /// If the secret's values are credentials for another system, such as a database, erasing them isn't enough. In that
 /// case, this also adds the steps to contain a leak to the document, and prints them.
 pub(super) fn report_backups_and_leak_steps(
     inputs: &VerdictInputs<'_>,
     secret: &v1::Secret,
-    version: u32,
+    version: VersionScope,
     document: &mut Value,
     output: &Output,
 ) -> Result<(), Report> {
@@ -230,8 +231,10 @@ pub(super) fn report_backups_and_leak_steps(
     // The steps stay null if we can't work them out.
     document["steps"] = Value::Null;
     let Ok(records) = inputs.records else { return Ok(()) };
-    // If all versions were erased (0), the steps are those for the last version.
-    let Some(leaked) = LeakedVersion::find(inputs.view, &secret.name, version, records) else { return Ok(()) };
+    // If all versions were erased, the steps are those for the last version.
+    let Some(leaked) = LeakedVersion::find(inputs.view, &secret.name, version.to_proto(), records) else {
+        return Ok(());
+    };
     let exposure = Exposure::analyze(inputs.view, &leaked, records, inputs.now_ms);
     document["steps"] = steps_json(&exposure);
     if !output.is_json() && !exposure.credentials.is_empty() {

@@ -192,7 +192,7 @@ fn is_read(file_record: &v1::FileRecord) -> Option<bool> {
 
 /// The time at which the task first read the file, in RFC 3339 format.
 fn read_at(file_record: &v1::FileRecord) -> Option<String> {
-    if is_read(file_record) == Some(true) { Some(time::rfc3339(file_record.read_at_ms)) } else { None }
+    (is_read(file_record) == Some(true)).then(|| time::rfc3339(file_record.read_at_ms))
 }
 
 /// Returns the text of the READ column, which says whether and when the task read the file. The text is empty if the

@@ -18,7 +18,7 @@ use clap::Subcommand;
 use serde_json::Value;
 use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{ClusterObject, Labeled, SOURCE};
+use wardroom_api::{ClusterObject, Labeled, SOURCE, VersionScope};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::config_name::CONFIG_PREFIX;
 use wardroom_spec::duration;
@@ -44,9 +44,6 @@ use crate::output::{Output, PrintedPages, Table, natural_order};
 use crate::session::id_prefix::SelectedObject;
 use crate::session::{Pages, Session};
 use crate::{inspect, object, time};
-
-/// The version number that stands for all versions of a secret. Real versions start at 1.
-const ALL_VERSIONS: u32 = 0;
 
 #[derive(Debug, Subcommand)]
 pub enum Secret {
@@ -379,7 +376,7 @@ pub async fn holders(reference: &str, session: &mut Session) -> Result<(), Repor
     view.secrets.insert(secret.id.clone(), secret.clone());
 
     // A suspect machine is one that may have any value from before a certain time.
-    for machine in Copies::find(&view, &secret.id, ALL_VERSIONS).suspect_machines {
+    for machine in Copies::find(&view, &secret.id, VersionScope::All).suspect_machines {
         session.output.warn(&format!("the secret may also be in {}", machine.location));
     }
     let stored = secret.versions.iter().filter(|version| wardroom_view::secrets::is_stored_by_docker(version));

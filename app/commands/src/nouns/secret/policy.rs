@@ -5,6 +5,7 @@ use std::time::Duration;
 use clap::Args;
 use clap::builder::NonEmptyStringValueParser;
 use serde_json::json;
+use wardroom_api::VersionScope;
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, schedule};
 use wardroom_report::Report;
@@ -17,8 +18,8 @@ use wardroom_view::secrets::version_names;
 
 use super::create::RotationSchedule;
 use super::requests::{external_source_settings, update_request};
-use super::{ALL_VERSIONS, note_if_expired, secret_unless_version_name};
 use super::{check_expiry_supported, check_retire_hook_supported, check_rotate_hours_supported};
+use super::{note_if_expired, secret_unless_version_name};
 use crate::nouns::secret::requests::prune_request;
 use crate::output::Ask;
 use crate::output::Plan;
@@ -325,7 +326,7 @@ async fn note_if_value_awaits_rotation(secret_id: &str, session: &Session) {
 async fn warn_of_unreachable_holders(secret_id: &str, session: &mut Session) -> Result<(), Report> {
     let view = session.view(&[Kind::Node, Kind::FileRecord]).await?;
     // `pending` has the files that workers may still hold.
-    let mut files = Copies::find(&view, secret_id, ALL_VERSIONS).pending;
+    let mut files = Copies::find(&view, secret_id, VersionScope::All).pending;
     files.retain(|file| view.nodes.get(&file.node_id).is_some_and(wardroom_view::members::is_down));
     let locations = copies::locations(&view, files);
     if !locations.is_empty() {

@@ -68,8 +68,7 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
     let view = session.view_for_plan(PLAN_KINDS).await?;
     add_to_plan(secret, &view, &mut plan);
 
-    let services_removed_too = [];
-    let users = remaining_users(secret, &services_removed_too, &view);
+    let users = remaining_users(secret, &[], &view);
     if !users.is_empty() {
         let refusal = PlanRefusal::InUse { name, services: &users.join(", ") };
         plan.refuse(format!("{refusal}: remove it from those services first"));
@@ -109,8 +108,7 @@ pub fn add_to_plan(secret: &v1::Secret, view: &ClusterView, plan: &mut Plan) {
         format!("a config, {versions}")
     } else {
         let origin = if is_generated(secret) { "; the value was generated, and may exist nowhere else" } else { "" };
-        let no_audit_records = [];
-        let containing = backups::containing_versions(view, secret, &[secret.current], &no_audit_records);
+        let containing = backups::containing_versions(view, secret, &[secret.current], &[]);
         let backup = match containing.iter().rfind(|backup| !backup.is_removed) {
             Some(backup) => format!("the backup of {} contains it", time::day_and_minute(backup.at_ms)),
             None => "no recorded backup contains it".to_owned(),
@@ -140,10 +138,7 @@ pub fn unretired_key_message(secret: &v1::Secret) -> Option<String> {
         None => secret.current,
     };
     // The secret has neither an open key nor a current version.
-    if version == 0 {
-        return None;
-    }
-    Some(format!("hook {} has not retired {} v{version}", hook.name, secret.name))
+    (version != 0).then(|| format!("hook {} has not retired {} v{version}", hook.name, secret.name))
 }
 
 /// Returns the names of the services that use the secret, and so prevent its removal. Services in `removed_too` don't

@@ -1,5 +1,6 @@
 //! Builds the requests that create, change, rotate, revoke and prune secrets.
 
+use wardroom_api::VersionScope;
 use wardroom_api::v1::{self, schedule};
 use wardroom_report::{Exit, Report};
 use wardroom_sources::TRIM_SUFFIX;
@@ -148,13 +149,13 @@ pub fn missing_version_error(secret: &v1::Secret, number: u32) -> Report {
         .hint(format!("`wardroom secret versions {}` lists the versions", secret.name))
 }
 
-/// Splits `NAME@N` into the name and the version number. Without `@N`, the number is 0.
-pub fn split_version(reference: &str) -> Result<(&str, u32), Report> {
+/// Splits `NAME@N` into the name and the version. Without `@N`, the reference stands for all versions.
+pub fn split_version(reference: &str) -> Result<(&str, VersionScope), Report> {
     let Some((name, number)) = reference.split_once('@') else {
-        return Ok((reference, 0));
+        return Ok((reference, VersionScope::All));
     };
     match number.parse() {
-        Ok(number) if number > 0 && !name.is_empty() => Ok((name, number)),
+        Ok(number) if number > 0 && !name.is_empty() => Ok((name, VersionScope::One(number))),
         _ => Err(Report::usage(format!("invalid version in '{reference}': expected a number of 1 or more after @"))
             .hint(format!("`wardroom secret versions {name}` lists the versions"))),
     }
@@ -165,11 +166,11 @@ pub fn split_version(reference: &str) -> Result<(&str, u32), Report> {
 pub fn write_off_request(arguments: &SecretWriteOff) -> Result<v1::WriteOffCopiesRequest, Report> {
     let (name, version) = match &arguments.name {
         Some(reference) => split_version(reference)?,
-        None => ("", super::ALL_VERSIONS),
+        None => ("", VersionScope::All),
     };
     Ok(v1::WriteOffCopiesRequest {
         reference: name.to_owned(),
-        version,
+        version: version.to_proto(),
         hostname: arguments.node.clone().unwrap_or_default(),
         reason: arguments.reason.clone().unwrap_or_default(),
         ..Default::default()
@@ -186,8 +187,8 @@ mod tests {
 
     #[test]
     fn the_version_is_the_number_after_the_at_sign() {
-        assert_eq!(split_version("db").unwrap(), ("db", 0));
-        assert_eq!(split_version("db@3").unwrap(), ("db", 3));
+        assert_eq!(split_version("db").unwrap(), ("db", VersionScope::All));
+        assert_eq!(split_version("db@3").unwrap(), ("db", VersionScope::One(3)));
         for wrong in ["db@", "db@0", "db@x", "@3", "db@-1"] {
             assert_eq!(split_version(wrong).unwrap_err().exit, Exit::Usage, "{wrong}");
         }

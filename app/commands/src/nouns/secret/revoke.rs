@@ -2,7 +2,8 @@
 //! erased.
 
 use clap::Args;
-use serde_json::{Value, json};
+use serde_json::json;
+use wardroom_api::VersionScope;
 use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
@@ -11,7 +12,7 @@ use wardroom_view::exposure::remains::{self, Remainder};
 use wardroom_view::plan_text::PlannedRevocation;
 
 use super::exposure::report_backups_and_leak_steps;
-use super::{ALL_VERSIONS, holders};
+use super::holders;
 use crate::nouns::secret;
 use crate::nouns::secret::requests::split_version;
 use crate::output::{Ask, Change, Output, Plan};
@@ -37,8 +38,7 @@ pub struct SecretRevoke {
 /// and fails if it is not confirmed everywhere.
 pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), Report> {
     let (name, version) = split_version(&arguments.name)?;
-    let revokes_all = version == ALL_VERSIONS;
-    let secret = if revokes_all {
+    let secret = if version == VersionScope::All {
         secret::secret_unless_version_name(name, session).await?
     } else {
         session.secret(name).await?
@@ -48,7 +48,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     session.check_confirmable()?;
     let mut request = v1::RevokeSecretRequest {
         reference: secret.id.clone(),
-        version,
+        version: version.to_proto(),
         shred: arguments.shred,
         // Tell the managers whether we will watch the secret's credentials being withdrawn. With `--detach` we won't,
         // so they make a first attempt before they answer.
@@ -57,7 +57,10 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     };
 
     let verb = if arguments.shred { "revoke and shred it" } else { "revoke it" };
-    let subject = if revokes_all { secret.name.clone() } else { format!("{} v{version}", secret.name) };
+    let subject = match version {
+        VersionScope::All => secret.name.clone(),
+        VersionScope::One(number) => format!("{} v{number}", secret.name),
+    };
     let caution = if session.target.capabilities().destroys_revoked_values {
         "this cannot be undone: the encrypted value is destroyed immediately"
     } else {
@@ -93,7 +96,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     };
     session.output.accepted(answer.index, change.clone());
     if !session.waits(arguments.detach) {
-        let mut document = json!({ "secret": secret.name, "version": version, "index": answer.index });
+        let mut document = json!({ "secret": secret.name, "version": version.to_proto(), "index": answer.index });
         if arguments.shred {
             document["order"] = answer.order.into();
         }
@@ -114,7 +117,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
 async fn predict_leftovers(
     plan: &mut Plan,
     secret: &v1::Secret,
-    version: u32,
+    version: VersionScope,
     session: &Session,
 ) -> Result<Option<Report>, Report> {
     // The evidence is a view of all copies, plus the audit log. We put it back into the session's cache below.
@@ -146,12 +149,12 @@ async fn predict_leftovers(
     Ok(crate::batch::combine_errors(reports).err())
 }
 
-/// Prints how far the revocation has got, as text or JSON. `version` may be [`ALL_VERSIONS`].
+/// Prints how far the revocation has got, as text or JSON.
 fn print_result(
     inputs: &VerdictInputs<'_>,
     verdict: &Verdict,
     secret: &v1::Secret,
-    version: u32,
+    version: VersionScope,
     answer: &v1::RevokeSecretResponse,
     output: &Output,
 ) -> Result<(), Report> {
@@ -162,11 +165,11 @@ fn print_result(
     // The facts from the audit log are null if it cannot be read.
     let history = revocation.history(inputs).ok();
     let files = holders::sorted(revocation.files.iter().copied().cloned().collect(), view);
-    let files_in_use = remains::files_in_use(view, &secret.id, |number| version == ALL_VERSIONS || number == version);
+    let files_in_use = remains::files_in_use(view, &secret.id, |number| version.includes(number));
 
     let mut document = json!({
         "secret": secret.name,
-        "version": if version == ALL_VERSIONS { Value::Null } else { version.into() },
+        "version": version.number(),
         "index": answer.index,
         "complete": is_complete,
         "receipts": holders::json(secret, &files, view),

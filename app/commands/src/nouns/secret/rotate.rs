@@ -5,6 +5,7 @@
 use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::StackWarning;
+use wardroom_api::VersionScope;
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::config_name::CONFIG_PREFIX;
@@ -223,7 +224,7 @@ async fn wait_and_report(
         if session.target.capabilities().confirms_erasures {
             document["old_erased"] = is_done.into();
             ending.with_inputs(|inputs| {
-                report_backups_and_leak_steps(inputs, secret, rotation.from, &mut document, output)
+                report_backups_and_leak_steps(inputs, secret, VersionScope::One(rotation.from), &mut document, output)
             })?;
         }
     }

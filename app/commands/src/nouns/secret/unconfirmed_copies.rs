@@ -8,11 +8,10 @@ use std::time::Duration;
 use clap::Args;
 use serde_json::json;
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{CONFIG, CallError, ClusterView};
+use wardroom_api::{CONFIG, CallError, ClusterView, VersionScope};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, ErasureStatus};
 
-use super::ALL_VERSIONS;
 use crate::follow::wait::{self, Observation};
 use crate::nouns::secret::requests::write_off_request;
 use crate::output::Ask;
@@ -172,7 +171,7 @@ async fn warn_of_copies(mut removed: Vec<RemovedSecret>, session: &mut Session) 
 /// unconfirmed erasures. Once there are none, the wait ends and returns this view.
 fn observe_erasures(removed: &[RemovedSecret], view: &ClusterView) -> Observation<usize, Box<ClusterView>> {
     let pending: usize =
-        removed.iter().map(|removal| Copies::find(view, &removal.secret.id, ALL_VERSIONS).pending.len()).sum();
+        removed.iter().map(|removal| Copies::find(view, &removal.secret.id, VersionScope::All).pending.len()).sum();
     if pending == 0 {
         return Observation::Done(Box::new(view.clone()));
     }

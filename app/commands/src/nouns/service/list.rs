@@ -135,8 +135,7 @@ async fn read_statuses(session: &Session) -> Result<StatusByService, Report> {
 /// Counts the service's running and desired tasks, and works out its overall state.
 fn replica_status(view: &ClusterView, service: &v1::Service, tasks: &[&v1::Task]) -> ReplicaStatus {
     // The outcome of the service's last update counts, however old it is.
-    let ignored_update = None;
-    let status = service_status::evaluate(view, service, tasks, ignored_update, time::now_ms());
+    let status = service_status::evaluate(view, service, tasks, None, time::now_ms());
     let desired_tasks = tasks.iter().filter(|task| task.desired() == TaskState::Running);
     ReplicaStatus {
         running_tasks: desired_tasks.clone().filter(|task| wardroom_view::members::is_task_running(view, task)).count(),

@@ -244,8 +244,7 @@ async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session
     let tasks = if spec.global { "one task on every node".to_owned() } else { count(spec.replicas, "task") };
     plan.step(PlanAction::Create, "service", format!("{display_name}, with {tasks}"));
     for grant in &spec.grants {
-        let is_added = true;
-        let edit = GrantEdit::new(if is_named { name } else { "the new service" }, grant.clone(), is_added);
+        let edit = GrantEdit::added(if is_named { name } else { "the new service" }, grant.clone());
         plan.step(PlanAction::Create, &edit.step_subject, format!("delivered to each task as {}", grant.target));
         plan.grants.push(edit);
     }
@@ -270,8 +269,7 @@ pub async fn inspect(inspect: &Inspect, session: &mut Session) -> Result<(), Rep
     if inspect.pretty && !session.output.is_json() {
         return inspect_pretty::services(&inspect.of.references, session).await;
     }
-    let is_pretty = false;
-    batch::inspect(&inspect.of.references, is_pretty, session, async |session, reference| {
+    batch::inspect(&inspect.of.references, false, session, async |session, reference| {
         Ok(inspect::service::service(&session.look_up::<v1::Service>(reference).await?))
     })
     .await

@@ -23,7 +23,6 @@ use crate::nouns::service::requests::scale::{parse_scale, with_replicas};
 use crate::nouns::service::requests::update_spec;
 use crate::nouns::service::settings::GivenSettings;
 use crate::output::Ask;
-use crate::output::Change;
 use crate::output::Plan;
 use crate::session::Session;
 use crate::{batch, follow};
@@ -228,12 +227,11 @@ pub async fn scale(scale: &ServiceScale, session: &mut Session) -> Result<(), Re
 
 /// Scales one service, without waiting for its tasks. Returns `None` if the change was only planned.
 async fn set_replicas(reference: &str, replicas: u32, session: &Session) -> Result<Option<ServiceChange>, Report> {
-    let credentials = None;
     update_with_retry(
         session,
         reference,
         |service, _| scale_plan(service, replicas),
-        credentials,
+        None,
         |spec| with_replicas(spec, replicas),
     )
     .await

@@ -152,8 +152,7 @@ async fn scan_entries(
         let has_fields = !entry.fields.is_empty();
         let path = path_for_name(location, imported_path, has_fields);
         if !has_fields {
-            let no_field = "";
-            found.add_secret(secret_name(&import.prefix, path, no_field), location, &synced_paths)?;
+            found.add_secret(secret_name(&import.prefix, path, ""), location, &synced_paths)?;
         }
         for field in &entry.fields {
             found.add_secret(

@@ -30,8 +30,7 @@ const STILL_IN_USE_REASON: &str =
 /// the steps, and waits for the result.
 pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Report> {
     check_name(&deploy.name)?;
-    let skip_interpolation = false;
-    let (files, mut problems) = files::load(&deploy.files.paths, skip_interpolation, &session.input)?;
+    let (files, mut problems) = files::load(&deploy.files.paths, files::Variables::Interpolate, &session.input)?;
     let mut stack = files.to_stack(&deploy.name, &mut problems)?;
     let values = files::read_values(&stack.secrets, &files.directory, &mut problems, &session.input, &session.output);
     files::note_warnings(&problems, &session.output);

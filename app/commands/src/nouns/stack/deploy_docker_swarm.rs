@@ -39,8 +39,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     check_name(&deploy.name)?;
     let client_version = client_major_version()?;
     let mut stdin_copy = copy_stdin(deploy, &session.input)?;
-    let skip_interpolation = false;
-    let (files, mut problems) = files::load(&deploy.files.paths, skip_interpolation, &session.input)?;
+    let (files, mut problems) = files::load(&deploy.files.paths, files::Variables::Interpolate, &session.input)?;
     problems.check()?;
     // Discard any problems that this conversion finds. The files may use keys that only Docker supports, and Docker's
     // client checks them anyway.
@@ -91,8 +90,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
             .hint("see the output above; completed steps are kept, and the next deployment continues from there"));
     }
 
-    let audit_detail = "";
-    wardroom_docker::record(&engine, "stack.deploy", &deploy.name, audit_detail).await;
+    wardroom_docker::record(&engine, "stack.deploy", &deploy.name, "").await;
     super::report_deployed(&deploy.name, &session.output);
     if session.output.is_json() {
         return session.output.json(&super::listing(&deploy.name, &steps).document);

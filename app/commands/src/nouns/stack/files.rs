@@ -46,9 +46,16 @@ impl LoadedFiles {
     }
 }
 
+/// What to do with references such as `${PORT}` in a stack file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Variables {
+    Interpolate,
+    Keep,
+}
+
 /// Reads and merges the compose files. A file that can't be read is an immediate error. Mistakes inside the files are
 /// collected in the returned `Problems`, so that they can all be reported at once.
-pub fn load(paths: &[PathBuf], skip_interpolation: bool, input: &Input) -> Result<(LoadedFiles, Problems), Report> {
+pub fn load(paths: &[PathBuf], variables: Variables, input: &Input) -> Result<(LoadedFiles, Problems), Report> {
     let mut problems = Problems::default();
     let mut trees = Vec::new();
     if paths.iter().filter(|path| is_stdin(path)).count() > 1 {
@@ -60,7 +67,11 @@ pub fn load(paths: &[PathBuf], skip_interpolation: bool, input: &Input) -> Resul
         let Some(tree) = parse_file(&name, &bytes, &mut problems) else {
             continue;
         };
-        trees.push(if skip_interpolation { tree } else { interpolate(tree, &environment_variable, &mut problems) });
+        trees.push(if variables == Variables::Keep {
+            tree
+        } else {
+            interpolate(tree, &environment_variable, &mut problems)
+        });
     }
 
     let all_parsed = trees.len() == paths.len();
@@ -208,7 +219,8 @@ mod tests {
             (b"\n", "contains only whitespace"),
         ] {
             std::fs::write(dir.path().join("p.txt"), saved).unwrap();
-            let (loaded, mut problems) = load(std::slice::from_ref(&file), false, &Input::Standard).unwrap();
+            let (loaded, mut problems) =
+                load(std::slice::from_ref(&file), Variables::Interpolate, &Input::Standard).unwrap();
             let stack = loaded.to_stack("s", &mut problems).unwrap();
             read_values(
                 &stack.secrets,

@@ -31,11 +31,8 @@ pub async fn stacks(session: &mut Session) -> Result<(), Report> {
     }
     let mut stacks: Vec<(String, usize)> = counts.into_iter().collect();
     stacks.sort_by(|(a, _), (b, _)| natural_order(a, b));
-    let is_quiet = false;
-    session.output.list(
+    session.output.full_list(
         &stacks,
-        is_quiet,
-        |(name, _)| name,
         |(name, services)| json!({ "name": name, "services": services }),
         || stack_table(&stacks),
     )

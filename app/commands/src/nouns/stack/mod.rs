@@ -143,7 +143,8 @@ pub async fn deploy(deploy: &StackDeploy, session: &mut Session) -> Result<(), R
 /// `stack config`: prints the merged compose files as YAML, with all paths made absolute. Fails if the files have
 /// errors.
 pub fn config(config: &StackConfig, input: &Input, output: &Output) -> Result<(), Report> {
-    let (files, mut problems) = files::load(&config.files.paths, config.skip_interpolation, input)?;
+    let variables = if config.skip_interpolation { files::Variables::Keep } else { files::Variables::Interpolate };
+    let (files, mut problems) = files::load(&config.files.paths, variables, input)?;
     if !config.skip_interpolation
         && let Some(tree) = &files.tree
     {

@@ -120,7 +120,7 @@ fn choose_external(
     Ok(Choice {
         action: StepAction::Keep,
         detail: format!("version {} ({})", version.number, version.name),
-        version: if is_named_in_file { None } else { Some(Version { name: version.name.clone(), labels: None }) },
+        version: (!is_named_in_file).then(|| Version { name: version.name.clone(), labels: None }),
     })
 }
 
@@ -187,10 +187,8 @@ async fn choose_by_value(
 /// Returns the name (such as `db_v2`) and labels of the Docker secret that holds version `number` of a secret. Returns
 /// `None` if that name is `secret_name`, which the compose file already uses.
 fn labelled_version(secret_name: &str, version_name: &str, number: u32) -> Option<Version> {
-    if version_name == secret_name {
-        return None;
-    }
-    Some(Version { name: version_name.to_owned(), labels: Some(version_labels(secret_name, number)) })
+    (version_name != secret_name)
+        .then(|| Version { name: version_name.to_owned(), labels: Some(version_labels(secret_name, number)) })
 }
 
 #[cfg(test)]

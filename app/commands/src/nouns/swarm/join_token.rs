@@ -113,7 +113,7 @@ fn describe_limits(info: &v1::JoinTokenInfo, now_ms: i64) -> Option<String> {
             uses_left => limits.push(format!("is valid for {}", enum_names::count(uses_left as usize, "more node"))),
         }
     }
-    if limits.is_empty() { None } else { Some(limits.join(" and ")) }
+    (!limits.is_empty()).then(|| limits.join(" and "))
 }
 
 #[cfg(test)]

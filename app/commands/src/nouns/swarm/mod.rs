@@ -129,7 +129,7 @@ pub fn inactive_key_epoch(cluster: &v1::Cluster) -> Option<u32> {
     let is_initial_key = keys.unlock_key_epoch <= 1;
     let was_activated = keys.unlock_key_kept_at_ms != 0;
     let is_inactive = !is_initial_key && !was_activated;
-    if cluster.autolock && is_inactive { Some(keys.unlock_key_epoch) } else { None }
+    (cluster.autolock && is_inactive).then_some(keys.unlock_key_epoch)
 }
 
 /// Describes a disk key (DEK) rotation, and names the managers that haven't finished it. Returns `None` if all have.

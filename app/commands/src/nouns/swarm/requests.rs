@@ -9,7 +9,7 @@ use crate::nouns::swarm::update::SwarmUpdate;
 
 /// Builds the request for `swarm update`. Settings whose options are omitted keep their values.
 pub fn update_request(update: &SwarmUpdate) -> Result<v1::UpdateClusterRequest, Report> {
-    let refuse_runners = if update.runners || update.no_runners { Some(update.no_runners) } else { None };
+    let refuse_runners = (update.runners || update.no_runners).then_some(update.no_runners);
     let request = v1::UpdateClusterRequest {
         certificate_lifetime_ms: update.cert_expiry.map(duration::millis),
         heartbeat_ms: update.dispatcher_heartbeat.map(duration::millis),

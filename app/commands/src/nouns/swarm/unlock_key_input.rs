@@ -111,7 +111,7 @@ impl Lines {
             }
             let Some(line) = next_line(&mut self.reader)? else {
                 let partial_key = std::mem::take(&mut self.partial_key);
-                return Ok(if partial_key.is_empty() { None } else { Some(partial_key) });
+                return Ok((!partial_key.is_empty()).then_some(partial_key));
             };
 
             // A key may be wrapped across lines, so search the line together with the unfinished key before it.

@@ -164,15 +164,13 @@ fn keys_for_old_key(list: ListId, key_name: &str) -> Option<String> {
 /// Returns the current keys for the entry that `digit` chose in this list's menu in earlier releases.
 fn keys_for_old_menu_entry(list: ListId, digit: &str) -> Option<String> {
     // No cluster is at hand, so assume that the menu's conditional entries were not offered.
-    let is_offered = |_| false;
-    let old_action = menu_entry(list, Key::from_name(digit)?, is_offered)?;
+    let old_action = menu_entry(list, Key::from_name(digit)?, |_| false)?;
     keys_for_action(list, old_action)
 }
 
 /// Returns the default key of an action. If it has none, returns the key that opens the menu and the entry's label.
 fn keys_for_action(list: ListId, action: Action) -> Option<String> {
-    let is_read_only = false;
-    let list_bindings = bindings(&KeyOverrides::new(), Context::List(list), is_read_only);
+    let list_bindings = bindings(&KeyOverrides::new(), Context::List(list), false);
     let (keys, binding) = list_bindings.into_iter().find(|(_, binding)| binding.action == action)?;
     Some(match keys.first() {
         Some(key) => key.name(),

@@ -132,7 +132,7 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
     let mut form = Form::default();
     let service_field = form.add(name_choice("Service", &services, service));
     // If the selected row determines the secret, the title names it, and the form needs no field for it.
-    let secret_field = if is_secret_fixed { None } else { Some(form.add(name_choice("Secret", &secrets, secret))) };
+    let secret_field = (!is_secret_fixed).then(|| form.add(name_choice("Secret", &secrets, secret)));
     // The service is already chosen, so start on the second field.
     if selected.service.is_some() {
         form.focus = 1;

@@ -27,8 +27,7 @@ pub fn add_page(view: &ClusterView, name: &str) -> Page {
     let name = form.add(line("Name", name).required().hint("of a person, or of a CI pipeline"));
     let role = form.add(choice("Role", ["viewer", "operator", ADMIN, RUNNER].map(|role| (role, role))));
     let has_teams = !access::teams(view).is_empty();
-    let team =
-        if has_teams { Some(form.add(choice("Team", team_options(view)).only_without(&role, &ADMIN))) } else { None };
+    let team = has_teams.then(|| form.add(choice("Team", team_options(view)).only_without(&role, &ADMIN)));
 
     // Fields for a person.
     let sign_in_methods = [(false, "a certificate"), (true, "a Unix user on the managers")];
@@ -128,7 +127,7 @@ pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page
     let has_certificate = is_person && operator.unix_user.is_empty();
 
     let mut form = Form::default();
-    let role = if is_person { Some(form.add(person_role_field(operator))) } else { None };
+    let role = is_person.then(|| form.add(person_role_field(operator)));
     let team = choice("Team", team_options(view)).choose(&operator.team);
     let team = form.add(match &role {
         // A new role runs `operator renew` without a team, so the team is offered only while the role is unchanged.

@@ -62,7 +62,7 @@ impl PolicyFields {
         let hours = proposed_line("Hours", &secret.rotate_hours).hint("such as 02:00-05:00; empty: any");
         // The hours restrict when a due rotation may start, so they are offered only if one will become due.
         let has_due_date = secret.due_at_ms > 0;
-        let hours = if has_due_date { Some(form.add(hours)) } else { None };
+        let hours = has_due_date.then(|| form.add(hours));
         let keep = form.add(number("Keep", secret.keep_versions).hint("old versions to keep for rollback"));
         let expires =
             form.add(proposed_line("Expires", &expiry_text(secret)).hint("such as 2027-03-01; empty: unknown"));
@@ -121,7 +121,7 @@ pub fn page(view: &ClusterView, secret: &Secret) -> Page {
 
     let mut form = Form::default();
     let has_policy = Capabilities::of(view).has_rotation_policies;
-    let policy = if has_policy { Some(PolicyFields::add(&mut form, &secret)) } else { None };
+    let policy = has_policy.then(|| PolicyFields::add(&mut form, &secret));
     let quoted_labels: Vec<_> = old_labels.iter().map(|label| wardroom_commands::advice::quoted(label)).collect();
     let labels = form.add(word_list("Labels", &quoted_labels.join(" ")).hint("such as tier=1 app=shop"));
 

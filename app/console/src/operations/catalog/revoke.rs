@@ -23,7 +23,7 @@ enum Scope {
 /// `None` on a Docker Swarm, where that is not possible.
 fn shred_field(view: &ClusterView) -> Option<NewField<Switch>> {
     let shred = switch("Disks", false, "also make old logs and snapshots unreadable");
-    if Capabilities::of(view).has_master_key { Some(shred) } else { None }
+    Capabilities::of(view).has_master_key.then_some(shred)
 }
 
 fn revoke_line(form: &Form, shred: Option<FieldRef<Switch>>, reference: &str) -> Vec<String> {

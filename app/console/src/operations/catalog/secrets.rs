@@ -147,7 +147,7 @@ fn optional_age_field() -> NewField<Line> {
 fn existing_environment<'a>(view: &ClusterView, name: &'a str) -> Option<&'a str> {
     let (prefix, _) = name.split_once('.')?;
     let mut variables = view.secrets.values().filter_map(environments::variable);
-    if variables.any(|variable| variable.environment == prefix) { Some(prefix) } else { None }
+    variables.any(|variable| variable.environment == prefix).then_some(prefix)
 }
 
 /// Builds the page for `secret create`. For a name such as `prod.API_KEY`, where the environment `prod` exists, the
@@ -171,7 +171,7 @@ pub fn create_page(view: &ClusterView, name: &str) -> Page {
     }
     let labels = form.add(word_list("Labels", &labels).hint("such as tier=1 app=shop"));
     let has_policy = Capabilities::of(view).has_rotation_policies;
-    let age = if has_policy { Some(AgeFields::add(&mut form, &value, view)) } else { None };
+    let age = has_policy.then(|| AgeFields::add(&mut form, &value, view));
 
     let hidden_field = value.typed;
     let page = Page::new(form, move |form| {
@@ -197,7 +197,7 @@ fn generated_length(secret: &Secret) -> Option<u32> {
         return Some(*length);
     }
     let version = secret.current_version().or(secret.versions.last())?;
-    if version.generated { Some(version.size) } else { None }
+    version.generated.then_some(version.size)
 }
 
 /// Whether a new value for the secret is easy to get, because it is generated or comes from an external source. A value
@@ -230,8 +230,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, erase_defa
     } else {
         let default = if secrets.iter().all(is_replaceable) { ValueOrigin::Random } else { ValueOrigin::Typed };
         let length = secrets.iter().map(|secret| generated_length(secret).unwrap_or(DEFAULT_LENGTH)).max();
-        let no_sources = [];
-        Some(ValueFields::add(&mut form, default, length.unwrap_or(DEFAULT_LENGTH), &no_sources))
+        Some(ValueFields::add(&mut form, default, length.unwrap_or(DEFAULT_LENGTH), &[]))
     };
     let erase_switches = add_erase_switches(&mut form, view, secrets, value_fields.as_ref(), erase_default);
 

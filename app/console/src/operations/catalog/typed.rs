@@ -1,8 +1,8 @@
 //! Opens a form when the user types an incomplete command after `:`, such as `secret rotate db` without a value. Run as
 //! it is, such a command would fail, or use defaults that the user has not seen.
 
-use wardroom_api::Labeled;
 use wardroom_api::v1::{Role, Secret};
+use wardroom_api::{Labeled, VersionScope};
 
 use super::monitoring::{alerts, backups};
 use super::secrets::EraseDefault;
@@ -55,7 +55,7 @@ pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
             let (name, version) = reference.split_once('@').unwrap_or((reference, "0"));
             let Ok(number) = version.parse::<u32>() else { return Ok(None) };
             // As on the command line, version 0 means the whole secret.
-            let version = if number == 0 { None } else { Some(number) };
+            let version = VersionScope::from_proto(number).number();
             let secret = find_secret(selected, name)?;
             if version.is_some_and(|number| revoke::is_version_gone(view, secret, number)) {
                 return Ok(None);

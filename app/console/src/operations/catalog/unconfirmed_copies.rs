@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, Secret};
+use wardroom_api::{ClusterView, VersionScope};
 use wardroom_view::copies::{self, Copies, swarm};
 
 use crate::operations::form::{Form, choice, line};
@@ -81,8 +81,7 @@ fn hosts_with_copies<'a>(
         }
     }
     if let Some(secret) = secret {
-        let all_versions = 0;
-        for machine in Copies::find(view, &secret.id, all_versions).suspect_machines {
+        for machine in Copies::find(view, &secret.id, VersionScope::All).suspect_machines {
             if copies::is_machine_removed(view, machine) {
                 hostnames.insert(machine.hostname.as_str());
             }

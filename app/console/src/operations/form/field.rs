@@ -146,8 +146,7 @@ impl Field {
             return Err(FormError::NotANumber);
         }
 
-        let is_text = true;
-        self.begin_input(is_text);
+        self.begin_input(true);
         let fits = match &mut self.input {
             Input::Line(line) => line.paste(text),
             Input::Number(line) => line.paste(text.trim()),

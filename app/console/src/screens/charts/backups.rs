@@ -84,8 +84,7 @@ fn draw_without_backup(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
     let changes_area = below(inner, to_u16(rows.len()) + BLANK_LINE);
     let changes_area = first_lines(changes_area, TITLE_HEIGHT + MAX_CHANGES_WITHOUT_BACKUP);
-    let beginning_of_time_ms = 0;
-    draw_changes_since(canvas, changes_area, model, beginning_of_time_ms);
+    draw_changes_since(canvas, changes_area, model, 0);
 }
 
 /// Returns the audit records of successful changes to data that backups contain, such as secrets and services, newest

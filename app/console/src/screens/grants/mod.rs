@@ -41,8 +41,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         return;
     };
     // Both lists of this screen are axes of the matrix, so the matrix always has the focus.
-    let has_focus = true;
-    let inner = tabs::draw_section(canvas, area, model, summary(model, services, secrets), has_focus);
+    let inner = tabs::draw_section(canvas, area, model, summary(model, services, secrets), true);
     if secrets.keys.is_empty() {
         canvas.lines(inner, [dim(empty_matrix_message(model, services, secrets))]);
         return;

@@ -296,8 +296,8 @@ impl<'a> Picture<'a> {
         let mut box_area = Rect { x: area.right() - width, width, height, ..area };
         for disk in &self.other_disks {
             let hostname = disk.hostname.as_deref().unwrap_or_default();
-            let no_note = &Note::default();
-            let inner = self.draw_border(canvas, box_area, disk, hostname, no_note).inner(Margin::new(MARGIN, 0));
+            let inner =
+                self.draw_border(canvas, box_area, disk, hostname, &Note::default()).inner(Margin::new(MARGIN, 0));
             let lines = side_box_lines(disk, width.saturating_sub(2 * BOX_INSET));
             if inner.is_empty() {
                 draw_on_bottom_border(canvas, box_area, lines.into_iter().next().unwrap_or_default());

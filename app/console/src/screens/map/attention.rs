@@ -57,7 +57,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let selected_row = list.position().unwrap_or(0);
     let viewport = canvas.geometry.viewport(ListId::Attention, list);
     let first_row = viewport.scroll_to(Some(selected_row), findings.len(), height);
-    let expanded_row = if has_focus { Some(selected_row) } else { None };
+    let expanded_row = has_focus.then_some(selected_row);
     let visible_findings = lay_out(&findings, first_row, expanded_row, text_width, height);
 
     let has_only_advice = model.problems.iter().all(|finding| finding.severity == Severity::Advice);

@@ -340,7 +340,7 @@ fn draw_in_one_box(
         }
     }
 
-    let leader_x = if managers.iter().any(Manager::is_leader) { Some(area.x + area.width / 2) } else { None };
+    let leader_x = managers.iter().any(Manager::is_leader).then(|| area.x + area.width / 2);
     ManagersLayout { height, leader_x, is_sliding: false }
 }
 

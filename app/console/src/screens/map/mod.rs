@@ -279,7 +279,7 @@ fn headline(context: &DrawContext<'_>, screen_width: u16) -> Text {
 
 fn running_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation> {
     let rotation = model.cluster.rotation_of_secret(&secret.id)?;
-    if rotations::is_running(rotation) { Some(rotation) } else { None }
+    rotations::is_running(rotation).then_some(rotation)
 }
 
 /// Says where the selected secret is, in the longest wording that fits.

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
+use wardroom_api::VersionScope;
 use wardroom_api::v1::{Secret, Version, VersionState};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{ErasureStatus, swarm};
@@ -193,7 +194,7 @@ fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Versi
         FileState::Arriving.symbol() + plain(" rolling out")
     } else if secrets::is_value_stored(view, &secret.id, version.number) {
         dim(format!("{} kept", symbol::NOTHING))
-    } else if ErasureStatus::after_revoke(view, &secret.id, version.number).is_complete() {
+    } else if ErasureStatus::after_revoke(view, &secret.id, VersionScope::One(version.number)).is_complete() {
         dim(format!("{} erased", symbol::NOTHING))
     } else {
         bad(symbol::BAD) + " not erased".into()

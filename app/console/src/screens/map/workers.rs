@@ -111,13 +111,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> W
     if workers.is_empty() {
         let text = "There are no workers yet. Press 6, then n, to see how to add one.";
         canvas.paragraph(area, text, Tone::Dim);
-        let message_height = 2;
-        return WorkersLayout {
-            height: message_height,
-            shows_tasks: true,
-            endpoints: Vec::new(),
-            rightmost_worker_id: None,
-        };
+        return WorkersLayout { height: 2, shows_tasks: true, endpoints: Vec::new(), rightmost_worker_id: None };
     }
     let cards_fit = width_per_box(area.width, to_u16(workers.len()), CELL_GAP) >= MIN_CARD_WIDTH;
     if cards_fit {
@@ -321,10 +315,7 @@ fn tile_text(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
     let file_counts = context.model.states.files_of_node(&node.id);
     let dots = match &context.selected_secret_files {
         Some(distribution) => files::state_symbols(distribution.files_on(&node.id), MAX_TILE_DOTS),
-        None if file_counts.total() > 0 => {
-            let is_rotating = false;
-            files::counts_text(file_counts, is_rotating)
-        }
+        None if file_counts.total() > 0 => files::counts_text(file_counts, files::FileState::Verified),
         None => Text::default(),
     };
     let name = SafeText::new(&node.hostname).cut_middle(MAX_TILE_NAME_WIDTH);

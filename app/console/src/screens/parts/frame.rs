@@ -442,12 +442,11 @@ pub fn draw_input_line(canvas: &mut Canvas<'_>, footer_y: u16, model: &Model) {
     let key_bar_y = area.height - 1;
     let input_y = key_bar_y - 1;
     let input_width = width_from(area, INPUT_X);
-    let has_focus = true;
     match &model.overlay {
         Some(Overlay::Filter(_, input) | Overlay::Page(TextPage { search_input: Some(input), .. })) => {
             canvas.clear(line_at(area, input_y));
             canvas.text((MARGIN, input_y), 1, key("/"));
-            canvas.input((INPUT_X, input_y), input_width, input, has_focus);
+            canvas.input((INPUT_X, input_y), input_width, input, true);
         }
         Some(Overlay::Command(command)) => {
             let max_suggestions = input_y.saturating_sub(LINES_ABOVE_SUGGESTIONS) * 3 / 4;
@@ -460,7 +459,7 @@ pub fn draw_input_line(canvas: &mut Canvas<'_>, footer_y: u16, model: &Model) {
 
             draw_suggestions(canvas, suggestions, command);
             canvas.text((MARGIN, input_y), 1, key(":"));
-            canvas.input((INPUT_X, input_y), input_width, &command.input, has_focus);
+            canvas.input((INPUT_X, input_y), input_width, &command.input, true);
         }
         _ => {}
     }

@@ -38,8 +38,7 @@ pub fn full_height(model: &Model, id: ListId) -> u16 {
 pub fn height_within(model: &Model, id: ListId, area: Rect) -> u16 {
     let Some(list) = model.list(id) else { return 0 };
     let table = lists::table(model, id);
-    let first_row = 0;
-    let line_count = lines_from(list, &table, first_row, area.as_size()).len().max(1);
+    let line_count = lines_from(list, &table, 0, area.as_size()).len().max(1);
     to_u16(line_count).saturating_add(TITLE_HEIGHT + headings_height(&table))
 }
 

@@ -320,8 +320,7 @@ fn legend(logs: &Logs<'_>, cell_width: usize, width: usize) -> Text {
     let uncommitted = if width < MIN_WIDTH_FOR_LONG_LEGEND { "not committed" } else { "stored, not committed" };
     let mut items = vec![(Slot::Committed, "committed"), (Slot::Uncommitted, uncommitted), (Slot::Missing, "missing")];
     // A snapshot always includes the first entry of the log.
-    let first_index = 1;
-    if logs.all.iter().any(|log| logs.slot(log, first_index) == Slot::Snapshot) {
+    if logs.all.iter().any(|log| logs.slot(log, 1) == Slot::Snapshot) {
         items.push((Slot::Snapshot, "snapshot"));
     }
     let mut legend = Text::default();

@@ -202,7 +202,7 @@ fn find_only_match(model: &Model, is_match: impl Fn(&str) -> bool) -> Option<(&s
     let secrets = model.cluster.secrets.values().map(|secret| (secret.name.as_str(), "secret"));
     let mut matches = secrets.chain(object_names(model)).filter(|(name, _)| is_match(name));
     let first_match = matches.next()?;
-    if matches.next().is_some() { None } else { Some(first_match) }
+    matches.next().is_none().then_some(first_match)
 }
 
 /// For an object that has no screen of its own, returns the screen that lists it and the key of its row.
@@ -232,7 +232,8 @@ fn screen_of_object(view: &ClusterView, noun: &str, name: &str) -> Result<Screen
 
 /// Returns the Leak screen for a reference of the form `NAME` or `NAME@VERSION`.
 fn leak_screen(view: &ClusterView, reference: &str) -> Result<ScreenId, OperationError> {
-    let (name, number) = split_version(reference)?;
+    let (name, version) = split_version(reference)?;
+    let number = version.number().unwrap_or(CURRENT_VERSION);
     // The secret may have been removed. Open the screen anyway, because it can build its report from the audit log.
     let Ok(secret) = lookup::secret(view, name) else {
         return Ok(ScreenId::Leak { secret: name.to_owned(), version: number, is_result: false });

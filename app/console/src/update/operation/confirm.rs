@@ -58,8 +58,7 @@ pub fn run(model: &mut Model) {
 /// nothing, or for a toggle that the user can undo by pressing the same key again.
 pub fn run_unconfirmed(model: &mut Model, operation: Operation) {
     let request_id = model.new_request_id();
-    let no_plan_to_compare = None;
-    let job = Job { requests: operation.requests.clone(), input: None, stage: Stage::Run(no_plan_to_compare) };
+    let job = Job { requests: operation.requests.clone(), input: None, stage: Stage::Run(None) };
     model.effects.push(Effect::Run(request_id, job));
     model.detached_jobs.push(DetachedJob { request_id, operation });
 }
@@ -97,10 +96,7 @@ fn refusal_reason(state: &OperationPage, is_read_only: bool, now_ms: i64) -> Opt
         }
     }
     let plan_shown_for_ms = now_ms.saturating_sub(state.plan_shown_at_ms);
-    if plan_shown_for_ms < READING_MS {
-        return Some("read the plan first, then press the key again".to_owned());
-    }
-    None
+    (plan_shown_for_ms < READING_MS).then(|| "read the plan first, then press the key again".to_owned())
 }
 
 /// After a refused confirmation, moves the focus to the field that the user has to fill in or correct. An invalid

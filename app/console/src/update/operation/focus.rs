@@ -49,7 +49,7 @@ fn return_to_secret_field(state: &mut OperationPage, previous_focus: usize) {
         state.page.form.clear();
     }
     // Warn only if the user has already been at that field. Otherwise it is simply the next one to fill in.
-    state.note = if position <= previous_focus { Some((Level::Warn, problem)) } else { None };
+    state.note = (position <= previous_focus).then_some((Level::Warn, problem));
 }
 
 /// After a command has failed, moves the focus to the form's secret field, if it has one. If that field is the likely

@@ -7,6 +7,7 @@ use zeroize::Zeroizing;
 
 use super::{known_values, paths, show_warning};
 use crate::effect::Effect;
+use crate::model::operation::PlanningJob;
 use crate::model::operation::{LastKey, OperationPage};
 use crate::model::{Dirty, Model};
 use crate::operations::catalog::{edit_config, edit_service, grant_secret, typed};
@@ -69,8 +70,8 @@ pub fn replan(model: &mut Model) {
     state.lines = state.page.command_lines();
     state.is_plan_outdated = true;
     // If a job is still planning for the previous input, its result will be discarded.
-    if let Some((_job_id, has_input_changed)) = &mut state.planning {
-        *has_input_changed = true;
+    if let Some(job) = &mut state.planning {
+        job.has_input_changed = true;
     }
     state.failure_output.clear();
     state.top = 0;
@@ -100,8 +101,7 @@ fn request_plan_if_needed(model: &mut Model) {
     let is_input_complete = state.page.has_slow_plan || state.page.console_change.is_some();
     let input = if is_input_complete { standard_input(&state.page) } else { None };
     let job = Job { requests: operation.requests.clone(), input, stage: Stage::Plan };
-    let has_input_changed = false;
-    state.planning = Some((request_id, has_input_changed));
+    state.planning = Some(PlanningJob { id: request_id, has_input_changed: false });
     model.effects.push(Effect::Run(request_id, job));
 }
 
@@ -109,7 +109,7 @@ fn request_plan_if_needed(model: &mut Model) {
 pub fn on_plan_computed(model: &mut Model, mut transcripts: Vec<Transcript>) {
     let Some(state) = &mut model.operation else { return };
     let finished_job = state.planning.take();
-    let is_for_current_input = finished_job.is_some_and(|(_job_id, has_input_changed)| !has_input_changed);
+    let is_for_current_input = finished_job.is_some_and(|job| !job.has_input_changed);
     let operation = match &state.operation {
         Ok(operation) if is_for_current_input => operation,
         _ => return request_plan_if_needed(model),
@@ -170,7 +170,7 @@ fn reload_page(model: &Model, page: &Page) -> Option<Page> {
         Origin::Typed(args) => typed::page(args, &selected).ok()?,
     };
     let has_same_subjects = new_page.subjects.iter().map(Subject::name).eq(page.subjects.iter().map(Subject::name));
-    if has_same_subjects { Some(new_page) } else { None }
+    has_same_subjects.then_some(new_page)
 }
 
 /// Returns the warnings about the typed value of a secret, such as whitespace that a paste has added to it.

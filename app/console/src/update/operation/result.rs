@@ -34,7 +34,7 @@ pub fn on_job_finished(model: &mut Model, request_id: RequestId, transcripts: Ve
         let job = model.detached_jobs.remove(index);
         show_result(model, &job.operation, transcripts);
     } else if let Some(state) = &model.operation {
-        if state.planning.is_some_and(|(job_id, _has_input_changed)| job_id == request_id) {
+        if state.planning.is_some_and(|job| job.id == request_id) {
             plan::on_plan_computed(model, transcripts);
         } else if state.running_job == Some(request_id) {
             on_page_change_finished(model, transcripts);
@@ -294,7 +294,7 @@ fn progress_screen(model: &Model, change: &Change) -> Option<ScreenId> {
         // After a revoke, the Leak screen shows the result. Not during a lesson, though, whose next keys would not work
         // there.
         Change::Erasure { secret_name, version, .. } if model.lesson_state.is_none() => {
-            ScreenId::Leak { secret: secret_name.clone(), version: *version, is_result: true }
+            ScreenId::Leak { secret: secret_name.clone(), version: version.to_proto(), is_result: true }
         }
         // The cluster map animates rotations and erasures, so there is no need to leave it.
         Change::Rotation { .. } | Change::Erasure { .. } if *model.screen() == ScreenId::Cluster => return None,

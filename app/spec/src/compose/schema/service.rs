@@ -253,7 +253,7 @@ fn read_reload_command(fields: &mut Fields<'_, '_>) -> Option<v1::ReloadCommand>
     let form: Form<v1::ReloadCommand> = Form::Command(|command| &mut command.words);
     let mut command = v1::ReloadCommand::default();
     read_setting(&form, node, &fields.key_subject("command"), &mut command, fields.problems);
-    if command.words.is_empty() { None } else { Some(command) }
+    (!command.words.is_empty()).then_some(command)
 }
 
 /// Refuses a process without a command, and a container without an image.

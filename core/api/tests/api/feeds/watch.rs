@@ -33,7 +33,7 @@ async fn a_feed_resumes_after_the_last_objects_it_saw() {
     let (first, stream) = stream_of(vec![Ok(snapshot(4)), Ok(changes(7)), Ok(manager(9))]);
     let (_second, again) = stream_of(vec![Ok(changes(8))]);
     script.watch_answers([Ok(stream), Ok(again)]);
-    let mut feed = WatchFeed::new(serve(&script), &[Kind::Secret], true);
+    let mut feed = WatchFeed::new(serve(&script), &[Kind::Secret]).with_managers();
 
     assert_eq!(feed.next_event().await, FeedEvent::Connected);
     for message in [snapshot(4), changes(7), manager(9)] {

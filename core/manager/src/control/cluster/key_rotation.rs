@@ -40,8 +40,8 @@ impl AutolockSettings {
     /// If the user has confirmed a plan for this change (`is_confirmed`), or if there is a new key, the command is
     /// valid only for the settings that we read. It fails if they have changed since.
     pub(crate) fn switch_command(&self, context: &Context, autolock: bool, is_confirmed: bool) -> Command {
-        let unlock_key = if autolock && !self.is_on { Some(self.generate_next_key(context)) } else { None };
-        let expected = if is_confirmed || unlock_key.is_some() { Some(self.version_index) } else { None };
+        let unlock_key = (autolock && !self.is_on).then(|| self.generate_next_key(context));
+        let expected = (is_confirmed || unlock_key.is_some()).then_some(self.version_index);
         Command::SetLock { autolock, unlock_key, expected }
     }
 

@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::control::call::{Call, CallResult};
 use crate::control::issuer::{Issuer, read_cluster};
 use crate::control::nodes::join_tokens;
-use crate::control::{plan, teams};
+use crate::control::plan;
 use crate::legacy::NeedsUpgrade;
 use crate::sources::{self, accounts, scheduled_rotations};
 use crate::wire;

@@ -10,7 +10,6 @@ use std::ops::RangeInclusive;
 
 use ipnet::IpNet;
 use wardroom_api::v1;
-use wardroom_state::State;
 use wardroom_state::command::{Command, MonitoringChange};
 use wardroom_state::model::monitoring::MonitoringSettings;
 use wardroom_view::attention::Check;

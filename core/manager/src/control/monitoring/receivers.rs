@@ -59,7 +59,7 @@ pub(crate) async fn add(call: Call, mut request: v1::AddReceiverRequest) -> Call
 fn active_destination(call: &Call, name: &str) -> Option<Destination> {
     call.replica.read(|state| {
         let receiver = state.monitoring().receivers.get(name)?;
-        if state.is_receiver_suspended(receiver) { None } else { Some(receiver.destination.clone()) }
+        (!state.is_receiver_suspended(receiver)).then(|| receiver.destination.clone())
     })
 }
 

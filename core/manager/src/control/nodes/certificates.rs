@@ -41,9 +41,8 @@ async fn renew(call: Call, request: v1::RenewRequest) -> CallResult<v1::RenewRes
     }
     let role = certified_role(&node);
     let issuer = Issuer::load(&call)?;
-    let default_lifetime = None;
     let (certificate_pem, certificate) =
-        issuer.issue(&request.csr_pem, node.id.as_str(), node_certificate_role(role), default_lifetime)?;
+        issuer.issue(&request.csr_pem, node.id.as_str(), node_certificate_role(role), None)?;
 
     let address = match request.address.as_str() {
         "" => node.address.clone(),

@@ -39,7 +39,7 @@ impl NodeChange {
         Ok(Self {
             availability: if availability == Some(node.availability) { None } else { availability },
             role: if role == Some(node.desired_role) { None } else { role },
-            labels: if labels == node.labels { None } else { Some(labels) },
+            labels: (labels != node.labels).then_some(labels),
         })
     }
 

@@ -236,9 +236,8 @@ fn resolve_lend_request(
     let runner = state.check_runner(operator, now_ms).map_err(|refusal| Failure::Denied(refusal.to_string()))?;
     let member = Member::for_operator(state, &operator.id);
     if let Some(prefix) = &request.prefix {
-        let from_start = "";
         let names = state
-            .secrets_by_name(&prefix.to_lowercase(), from_start)
+            .secrets_with_prefix(&prefix.to_lowercase())
             .map(|secret| &secret.name)
             .filter(|name| name.starts_with(prefix) && runner.allows(name))
             .filter(|name| member.is_none_or(|member| member.owns(name)))
@@ -257,8 +256,7 @@ fn resolve_lend_request(
             member.check_secret("get", name).map_err(|denial| Failure::Denied(denial.to_string()))?;
         }
     }
-    let no_old_grants = &[];
-    let spec = wire::requested_service_spec(state, runner_service_spec(node, request), no_old_grants)?;
+    let spec = wire::requested_service_spec(state, runner_service_spec(node, request), &[])?;
     Ok(LendRequest::Service(Box::new(spec)))
 }
 

@@ -31,8 +31,7 @@ fn service_subject(spec: &ServiceSpec) -> String {
 /// Plans the update of a service to `spec`.
 #[allow(clippy::unnecessary_wraps)] // all plan functions have the same signature
 pub(crate) fn update(state: &State, service: &Service, spec: &ServiceSpec, health: &Health) -> Result<Plan, Failure> {
-    let no_grant_suffix = "";
-    Ok(SpecUpdate::new(state, service, spec).plan(health, no_grant_suffix))
+    Ok(SpecUpdate::new(state, service, spec).plan(health, ""))
 }
 
 /// Plans a change to the grants of several services, by joining their plans into one.

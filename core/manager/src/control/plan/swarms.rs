@@ -50,8 +50,7 @@ pub(super) fn add_rotation_step(plan: &mut Plan, state: &State, service: &Servic
 
 /// Warns about each problem that would keep a Swarm service from getting a new version of the secret.
 pub(super) fn add_rotation_warnings(plan: &mut Plan, state: &State, secret: &SecretId) {
-    let all_versions = None;
-    let problems: BTreeSet<&String> = synced_copies(state, secret, all_versions)
+    let problems: BTreeSet<&String> = synced_copies(state, secret, None)
         .into_iter()
         .filter(|copy| !copy.revoked)
         .flat_map(|copy| &copy.services)

@@ -56,9 +56,8 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     source_checks::stop_rehearsal_at_source(&call, &request).await?;
 
     let origin = ValueOrigin::of_request(request.value.as_ref());
-    let existing_secret = None;
     let SourceReply { value, value_expires_at_ms, .. } =
-        obtain_value(&call, request.value.take(), &request.name, existing_secret, request.max_age_ms).await?;
+        obtain_value(&call, request.value.take(), &request.name, None, request.max_age_ms).await?;
     check_template(template, &value)?;
     let id = SecretId::new(call.new_id());
     let version = encrypt(&call, &id, &value, origin);
@@ -103,7 +102,7 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
 
 /// Converts the expiry date of a request, in which 0 stands for none.
 fn requested_expiry(at_ms: i64) -> Option<i64> {
-    if at_ms == 0 { None } else { Some(at_ms) }
+    (at_ms != 0).then_some(at_ms)
 }
 
 /// Whether creating this secret may involve an external source of values: the request sets a rotation schedule, or

@@ -133,7 +133,7 @@ async fn obtain_rotation_value(
 /// record such a wrong date, because they looked only at the first certificate of a chain.
 fn recorded_expiry(context: &Context, secret: &SecretId, number: u32, value: &SecretBytes) -> Option<i64> {
     let at_ms = context.replica.read(|state| state.value_expiry(secret, number).map(|expiry| expiry.at_ms))?;
-    if check_expiry_date(value, at_ms).is_ok() { Some(at_ms) } else { None }
+    check_expiry_date(value, at_ms).is_ok().then_some(at_ms)
 }
 
 /// Plans a rotation, with the checks of its new value. `value` is `None` if the caller wants a plan before choosing
@@ -201,7 +201,7 @@ fn prepare_rotation(
         version,
         rotation: id.clone(),
         cause: RotationCause::Operator,
-        expected: if must_be_unchanged { Some(secret.version_index) } else { None },
+        expected: must_be_unchanged.then_some(secret.version_index),
     });
     let new_value = NewValue { secret: &secret.id, version: &version_id, bytes: &value.bytes };
     let mut commands = identities::rotation_with_tracking(call, &new_value, rotate);
@@ -239,7 +239,7 @@ fn index_if_current(context: &Context, id: &SecretId, fingerprint: [u8; 32]) -> 
     context.replica.read(|state| {
         let secret = state.secrets().get(id)?;
         let current = secret.versions.get(&secret.current?)?;
-        if current.fingerprint == fingerprint { Some(state.index()) } else { None }
+        (current.fingerprint == fingerprint).then(|| state.index())
     })
 }
 

@@ -70,7 +70,7 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
     })?;
 
     // If the user has confirmed a plan, the revocation must fail if the secret has changed since we read it.
-    let expected = if request.plan_basis.is_empty() { None } else { Some(version_index) };
+    let expected = (!request.plan_basis.is_empty()).then_some(version_index);
     // First record the accounts and keys that have no record yet, because they cannot be identified without the values.
     let mut commands = match version {
         None => identities::track_before_revoke(&call, &secret),
@@ -136,11 +136,10 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
     let mut commands = identities::track_before_revoke(&call, &secret);
     commands.push(Command::RemoveSecret { secret: secret.clone() });
     let index = call.propose_all(commands).await?;
-    let all_versions = None;
     // The leader disables the accounts, unless the state's format is too old to record them.
     match untracked_database {
         Some(from) => accounts::disable_untracked_accounts(&call, &from, &success_note).await?,
-        None => withdrawals::wait_until_withdrawn(&call, &secret, all_versions, &success_note).await?,
+        None => withdrawals::wait_until_withdrawn(&call, &secret, None, &success_note).await?,
     }
     Ok(v1::RemoveSecretResponse { id: secret.to_string(), index })
 }

@@ -18,7 +18,6 @@ use crate::control::plan::{self, RetentionRule};
 use crate::control::secrets::{check_may_change, find_whole_secret};
 use crate::legacy::NeedsUpgrade;
 use crate::raft::ProposeError;
-use crate::sources::identities;
 use crate::wire::error::Failure;
 use crate::wire::hours::Hours;
 
@@ -102,7 +101,7 @@ pub(super) fn check_retire_hook(call: &Call, name: &str) -> Result<(), Failure> 
 
 /// Returns the command that sets a secret's retire hook. An empty name removes the hook.
 pub(super) fn set_retire_hook(secret: &SecretId, name: &str) -> Command {
-    let hook = if name.is_empty() { None } else { Some(name.to_owned()) };
+    let hook = (!name.is_empty()).then(|| name.to_owned());
     Command::Retire { secret: secret.clone(), change: RetireChange::SetHook(hook) }
 }
 
@@ -126,7 +125,7 @@ pub(super) fn check_hours(call: &Call, hours: &str, schedule: Option<&Schedule>)
 
 /// Returns the command that limits a secret's scheduled rotations to certain hours. An empty text removes the limit.
 pub(super) fn set_hours(secret: &SecretId, hours: &str) -> Command {
-    let hours = if hours.is_empty() { None } else { Some(hours.to_owned()) };
+    let hours = (!hours.is_empty()).then(|| hours.to_owned());
     Command::SetRotateHours { secret: secret.clone(), hours }
 }
 

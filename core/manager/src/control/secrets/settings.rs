@@ -101,7 +101,7 @@ fn update_commands(
             secret: secret.id.clone(),
             keep_ms: request.keep_ms,
             // `None` keeps the schedule, and `Some(None)` removes it.
-            schedule: if changes_schedule { Some(new_schedule.cloned()) } else { None },
+            schedule: changes_schedule.then(|| new_schedule.cloned()),
             expected: None,
         }));
     }
@@ -133,8 +133,8 @@ fn policy_command(secret: &Secret, request: &v1::UpdateSecretRequest) -> Result<
         secret: secret.id.clone(),
         // The new labels are computed from the ones that we read. Fail if the secret has changed since, so that we do
         // not overwrite somebody else's labels.
-        expected: if changes_labels { Some(secret.version_index) } else { None },
-        labels: if changes_labels { Some(labels) } else { None },
+        expected: changes_labels.then_some(secret.version_index),
+        labels: changes_labels.then_some(labels),
         max_age_ms: request.max_age_ms,
         keep_versions: request.keep_versions,
         lease_ms: request.lease_ms,

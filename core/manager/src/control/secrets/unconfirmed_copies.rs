@@ -1,7 +1,7 @@
 //! Lets an admin write off, that is, stop tracking, copies of values whose erasure no worker will confirm, and
 //! credentials that cannot be disabled. Also records erasures that a client confirms itself.
 
-use wardroom_api::v1;
+use wardroom_api::{VersionScope, v1};
 use wardroom_state::State;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::credential::CredentialKey;
@@ -67,7 +67,7 @@ fn select_for_write_off(state: &State, request: &v1::WriteOffCopiesRequest) -> R
     }
     // An unknown secret is not an error yet, because the copies of a removed secret are found by its name.
     let secret = if reference.is_empty() { None } else { state.find_secret(reference).ok().map(|secret| &secret.id) };
-    let version = if *version == 0 { None } else { Some(*version) };
+    let version = VersionScope::from_proto(*version).number();
     let selector = Selector { reference, secret, version, hostname };
 
     let copies = selector.copies(state);

@@ -34,12 +34,10 @@ pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Cal
         if let Some(run) = &mut requested_spec.run {
             wire::add_shared_network_settings(state, run);
         }
-        let no_old_grants = &[];
-        wire::requested_service_spec(state, requested_spec, no_old_grants)
+        wire::requested_service_spec(state, requested_spec, &[])
     })?;
-    let no_old_spec = None;
-    let spec = operator_limits::restrict_for_caller(&call, spec, no_old_spec)?;
-    check_no_new_mistakes(&spec, no_old_spec)?;
+    let spec = operator_limits::restrict_for_caller(&call, spec, None)?;
+    check_no_new_mistakes(&spec, None)?;
     let id = ServiceId::new(call.new_id());
     let committed = call.propose(Command::CreateService { id: id.clone(), spec }).await?;
     Ok(v1::CreateServiceResponse { id: id.to_string(), index: committed.index })

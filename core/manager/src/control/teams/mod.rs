@@ -16,8 +16,7 @@ use crate::wire::error::Failure;
 
 /// Checks only the syntax of a team's name. The limit on the number of teams is left to the state machine.
 pub(super) fn check_name(name: &str) -> Result<(), Failure> {
-    let team_count = 0;
-    Ok(validate::new_team(name, team_count)?)
+    Ok(validate::new_team(name, 0)?)
 }
 
 async fn propose_change(call: &Call, change: TeamChange) -> CallResult<u64> {

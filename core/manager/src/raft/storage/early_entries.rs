@@ -52,7 +52,7 @@ impl EarlyEntries {
             self.last_durable = last;
         }
         let has_waiting_entries = self.last_durable < self.last_reported;
-        self.waiting_since = if has_waiting_entries { Some(Instant::now()) } else { None };
+        self.waiting_since = has_waiting_entries.then(Instant::now);
     }
 
     /// Records that a write has failed, so that the waiting entries will never be durable.

@@ -137,7 +137,7 @@ impl PeerClient {
     /// whether its disk is full. Also resets the count of timeouts.
     fn note_response(&mut self, response: &v1::AppendResponse, sent_at: Instant) {
         self.missed_deadlines = 0;
-        self.commit_notices.skippable_since = if response.commit_can_wait { Some(sent_at) } else { None };
+        self.commit_notices.skippable_since = response.commit_can_wait.then_some(sent_at);
         self.network.managers.record_free_disk_bytes(&self.peer.node_id, response.disk_left);
     }
 

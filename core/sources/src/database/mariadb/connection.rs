@@ -31,7 +31,7 @@ impl Connection {
     pub(super) async fn log_in(request: &SourceRequest<'_>, user: &str, password: &str) -> Result<Self, SourceError> {
         let server = Server::for_source(request)?;
         let tls = tls_options(request);
-        let database = if server.database.is_empty() { None } else { Some(server.database) };
+        let database = (!server.database.is_empty()).then_some(server.database);
         let options = OptsBuilder::default()
             .ip_or_hostname(server.host)
             .tcp_port(server.port)

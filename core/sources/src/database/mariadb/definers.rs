@@ -170,7 +170,7 @@ impl<'a> Definers<'a> {
     ) -> Option<String> {
         // While programs still use this account, its triggers and routines work for them, and only its views and events
         // are affected. Once the account is disabled, objects of all kinds (`None`) are affected.
-        let affected_kind = if account.is_enabled { Some(ObjectKind::ViewOrEvent) } else { None };
+        let affected_kind = account.is_enabled.then_some(ObjectKind::ViewOrEvent);
         let objects = self.describe_objects(account, affected_kind)?;
         if self.role_grants.missing_from(direct_grants).is_empty() {
             return None;

@@ -124,8 +124,7 @@ async fn query_connection_limit(connection: &Connection, role: &str) -> Result<O
 /// Fails unless the server asks a user for a password. Otherwise the account would never expire, because the server
 /// applies `VALID UNTIL` only when it checks a password.
 async fn check_needs_password(request: &SourceRequest<'_>, user: &str) -> Result<(), SourceError> {
-    let no_password = None;
-    let result = Connection::log_in(request, user, no_password).await;
+    let result = Connection::log_in(request, user, None).await;
     let user = sanitize(user);
     match result {
         Ok(_) => Err(format!(

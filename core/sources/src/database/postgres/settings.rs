@@ -241,7 +241,7 @@ async fn query_settings(connection: &Connection, role: &str) -> Result<BTreeMap<
         let Some((name, value)) = assignment.split_once('=') else { continue };
         let name = name.to_ascii_lowercase();
         let value = if LIST_SETTINGS.contains(&name.as_str()) { list_to_literals(value) } else { literal(value) };
-        let database = if database.is_empty() { None } else { Some(database) };
+        let database = (!database.is_empty()).then_some(database);
         settings.insert(Setting { database, name }, value);
     }
     Ok(settings)

@@ -60,6 +60,6 @@ impl State {
         }
         let force_record = self.audit().rev().find(|record| record.action == FORCE_NEW_CLUSTER_ACTION)?;
         let has_added_manager = force_record.at_ms == only_manager.created_at_ms;
-        if has_added_manager { Some(force_record.at_ms) } else { None }
+        has_added_manager.then_some(force_record.at_ms)
     }
 }

@@ -142,7 +142,7 @@ fn operator_rights(state: &State, operator: &Operator) -> Rights {
         role: operator.role,
         team: state.teams().team_of(&operator.id).map(|(name, patterns)| (name.to_owned(), patterns.to_vec())),
         secrets,
-        expires_ms: if never_expires { None } else { Some(expires_ms) },
+        expires_ms: (!never_expires).then_some(expires_ms),
     }
 }
 
@@ -185,7 +185,7 @@ fn end_period(transaction: &mut Transaction<'_>, period: Period) {
 }
 
 fn set_open_periods(transaction: &mut Transaction<'_>, subject: &Subject, periods: Vec<Period>) {
-    let entry = if periods.is_empty() { None } else { Some(periods) };
+    let entry = (!periods.is_empty()).then_some(periods);
     if transaction.state.access_history().open.get(subject) != entry.as_ref() {
         transaction.set_map_entry(OPEN_ACCESS, |state| &mut state.access.history.open, subject, entry);
         // Clients get the access history together with the teams.

@@ -58,8 +58,7 @@ fn create(transaction: &mut Transaction<'_>, name: &str, patterns: &[String]) ->
     if transaction.state.teams().patterns.contains_key(name) {
         return Err(Refusal::NameTaken { noun: Noun::Team, name: name.to_owned() });
     }
-    let existing_patterns = Vec::new();
-    set_patterns(transaction, name, existing_patterns, patterns)?;
+    set_patterns(transaction, name, Vec::new(), patterns)?;
     transaction.audit("team.create", name, patterns.join(" "));
     Ok(())
 }

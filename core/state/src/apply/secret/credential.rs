@@ -200,8 +200,7 @@ fn end_withdrawal(transaction: &mut Transaction<'_>, key: &CredentialKey, result
         match result {
             StepResult::StillWorks { error, sql } => record_failure(transaction, covered_key, error, sql),
             StepResult::SessionsRemain { error, sql } => {
-                let ended_sessions = 0;
-                advance_to_stage(transaction, covered_key, Stage::Disabled, ended_sessions);
+                advance_to_stage(transaction, covered_key, Stage::Disabled, 0);
                 record_failure(transaction, covered_key, error, sql);
             }
             StepResult::Closed { sessions } => advance_to_stage(transaction, covered_key, Stage::Closed, *sessions),
@@ -583,7 +582,7 @@ fn store_for_removed_secret(transaction: &mut Transaction<'_>, key: &CredentialK
     let removed_at_ms =
         transaction.state.secrets.removed_with_credentials.get(id).copied().unwrap_or(transaction.now_ms);
     let has_credentials = transaction.state.credentials_of(id).next().is_some();
-    let entry = if has_credentials { Some(removed_at_ms) } else { None };
+    let entry = has_credentials.then_some(removed_at_ms);
     transaction.set_map_entry(REMOVED_WITH_CREDENTIALS, |state| &mut state.secrets.removed_with_credentials, id, entry);
     // Clients get the credentials of removed secrets as part of the cluster object.
     transaction.emit_change(ObjectKey::Cluster);

@@ -42,8 +42,7 @@ pub(in crate::apply) fn track_expected_copy(transaction: &mut Transaction<'_>, f
         return;
     }
     let key = FileRecordKey { target: SWARM_TARGET.to_owned(), ..file.clone() };
-    let old_key = None;
-    store_swarm_copy(transaction, &key, SwarmCopy { service, ..SwarmCopy::default() }, old_key);
+    store_swarm_copy(transaction, &key, SwarmCopy { service, ..SwarmCopy::default() }, None);
 }
 
 /// If the worker has rejected the task, stops tracking the Swarm copies that were expected from it but never reported.
@@ -109,10 +108,9 @@ fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &Swarm
 
     // A copy that a complete report omits is gone from the Swarm, unless the task has yet to receive the value.
     if report.is_complete {
-        let empty_copy = SwarmCopy::default();
         for RecordedCopy { key, copy } in &unreported {
             if !is_being_delivered(transaction, &report.task, key) {
-                audit_changes(transaction, key, copy, &empty_copy);
+                audit_changes(transaction, key, copy, &SwarmCopy::default());
                 remove(transaction, key);
             }
         }

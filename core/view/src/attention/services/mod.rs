@@ -31,8 +31,7 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
 
 /// Determines the status of one service, and adds the findings that apply in that status.
 fn report_status(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms: i64, findings: &mut Findings) {
-    let ignored_update = None;
-    let status = service_status::evaluate(view, service, tasks, ignored_update, now_ms);
+    let status = service_status::evaluate(view, service, tasks, None, now_ms);
     match &status {
         ServiceStatus::Paused(_) | ServiceStatus::RolledBack(_) => {
             let update = service.update_status.as_ref();

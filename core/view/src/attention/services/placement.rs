@@ -26,7 +26,7 @@ impl<'a> RunningService<'a> {
             .filter(|task| task.desired() == TaskState::Running && members::is_task_running(view, task))
             .filter_map(|task| view.nodes.get(&task.node_id))
             .collect();
-        if nodes.is_empty() { None } else { Some(Self { service, spec, nodes }) }
+        (!nodes.is_empty()).then_some(Self { service, spec, nodes })
     }
 
     fn machine_ids(&self) -> BTreeSet<&'a str> {

@@ -40,8 +40,7 @@ impl Sink {
         }
         if let Some(address) = to.strip_prefix("syslog://") {
             let default_port = if address.contains(':') { "" } else { ":601" };
-            let connection = None;
-            return Ok(Self::Syslog(format!("{address}{default_port}"), connection));
+            return Ok(Self::Syslog(format!("{address}{default_port}"), None));
         }
         if to.starts_with("https://") || to.starts_with("http://") {
             let key = read_optional_file(forward.key_file.as_deref())?;

@@ -124,9 +124,7 @@ pub fn parse_ports(text: &str) -> Result<Vec<v1::Port>, Report> {
         }
     }
     let target = target.ok_or_else(|| port_error("a target port is required".to_owned()))?;
-    let any_address = "";
-    expand_ports(published, target, protocol, any_address)
-        .map_err(|error| port_error(format!("invalid port '{text}': {error}")))
+    expand_ports(published, target, protocol, "").map_err(|error| port_error(format!("invalid port '{text}': {error}")))
 }
 
 fn parse_port_range(text: &str) -> Result<PortRange, Report> {

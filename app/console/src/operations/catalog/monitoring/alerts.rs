@@ -75,14 +75,14 @@ pub fn edit_page(receiver: &Receiver) -> Page {
 
     let mut form = Form::default();
     let address_hint = format!("empty: unchanged ({})", receiver.target);
-    let address = if is_hook { None } else { Some(form.add(address_field().hint(address_hint))) };
-    let program = if is_hook { Some(form.add(program_field(&receiver.target))) } else { None };
+    let address = (!is_hook).then(|| form.add(address_field().hint(address_hint)));
+    let program = is_hook.then(|| form.add(program_field(&receiver.target)));
     let heartbeat_hint =
         format!("such as 5m, or 0 for none; empty: unchanged ({})", alerts::describe_heartbeat(receiver));
     let heartbeat = form.add(line("Heartbeat", "").hint(heartbeat_hint));
     let key = path("Key file", "").hint("signs the messages; empty: unchanged");
-    let key = if kind == ReceiverKind::Webhook { Some(form.add(key)) } else { None };
-    let ca = if is_hook { None } else { Some(form.add(path("CA file", "").hint("PEM; empty: unchanged"))) };
+    let key = (kind == ReceiverKind::Webhook).then(|| form.add(key));
+    let ca = (!is_hook).then(|| form.add(path("CA file", "").hint("PEM; empty: unchanged")));
 
     let name = receiver.name.clone();
     let page = Page::new(form, move |form| {

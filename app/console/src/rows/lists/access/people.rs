@@ -188,7 +188,7 @@ pub fn actor_name(operator: &Operator) -> String {
 fn last_record<'a>(model: &'a Model, operator: &Operator) -> Option<&'a AuditRecord> {
     let sequence = model.screen_cache.audit.last_record_by_actor.get(&actor_name(operator))?;
     let record = model.record(*sequence)?;
-    if record.at_ms >= first_added_ms(model, operator) { Some(record) } else { None }
+    (record.at_ms >= first_added_ms(model, operator)).then_some(record)
 }
 
 /// Returns when the operator was first added, ignoring later renewals of its certificate or token. Older audit records

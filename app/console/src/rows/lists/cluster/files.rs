@@ -324,12 +324,12 @@ pub fn progress_symbols(files: &[File<'_>], max_width: usize) -> Text {
 }
 
 /// Shows the number of files that are in use and the number that must be erased, each after its symbol. The files
-/// in use get the symbol for "arriving" if some are not verified yet, or if `is_rotating` is set.
-pub fn counts_text(counts: FileCounts, is_rotating: bool) -> Text {
+/// in use get the symbol for "arriving" if some are not verified yet, and otherwise that of `when_verified`.
+pub fn counts_text(counts: FileCounts, when_verified: FileState) -> Text {
     let in_use_count = counts.verified + counts.waiting;
     let mut text = Text::default();
     if in_use_count > 0 {
-        let state = if counts.waiting > 0 || is_rotating { FileState::Arriving } else { FileState::Verified };
+        let state = if counts.waiting > 0 { FileState::Arriving } else { when_verified };
         text = symbol_with_count(state, in_use_count);
     }
     if counts.erasure_pending > 0 {

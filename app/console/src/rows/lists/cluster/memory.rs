@@ -286,7 +286,7 @@ fn files_text(model: &Model, secret_id: &str) -> Text {
     }
     let is_rotating = model.states.ids_in_state(SecretState::Rotating).contains(secret_id);
     if !is_rotating || counts.total() > PROGRESS_BAR_FILES_MAX {
-        return files::counts_text(counts, is_rotating);
+        return files::counts_text(counts, if is_rotating { FileState::Arriving } else { FileState::Verified });
     }
 
     // Once all files are verified, the full progress bar would look like the symbols of exactly five files. Show the
@@ -294,8 +294,7 @@ fn files_text(model: &Model, secret_id: &str) -> Text {
     let files = files::of_secret(&model.cluster, secret_id);
     let are_all_verified = files.iter().all(|file| file.state == FileState::Verified || !file.is_in_memory());
     if are_all_verified {
-        let shows_as_rotating = false;
-        return files::counts_text(counts, shows_as_rotating);
+        return files::counts_text(counts, FileState::Verified);
     }
     files::progress_symbols(&files, PROGRESS_BAR_WIDTH)
 }
@@ -314,8 +313,7 @@ fn group_cells(model: &Model, group: &SecretGroup) -> Vec<Cell> {
     let prefix = SafeText::new(display_name(&group.prefix)).cut_middle(PREFIX_WIDTH_MAX);
     let count = if model.size.width >= WIDE { format!(" {}", format::number(group.count)) } else { String::new() };
     let name = dim(format!("{} ", symbol::INTO)) + plain(prefix) + dim(format!("*{count}"));
-    let shows_as_rotating = false;
-    cells![name, files::counts_text(group.files, shows_as_rotating)]
+    cells![name, files::counts_text(group.files, FileState::Verified)]
 }
 
 fn secret_cells(model: &Model, secret: &Secret) -> Vec<Cell> {

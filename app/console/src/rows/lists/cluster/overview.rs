@@ -50,7 +50,7 @@ pub const ALL_CHECKS: Binding =
 /// focus is on the list of secrets beside the map.
 pub fn first_fix(model: &Model) -> Option<String> {
     let finding = model.problems.first()?;
-    if finding.is_summary() || finding.command.is_empty() { None } else { Some(finding.command.clone()) }
+    (!finding.is_summary() && !finding.command.is_empty()).then(|| finding.command.clone())
 }
 
 pub fn attention_table(model: &Model) -> Table<'_> {

@@ -96,8 +96,7 @@ fn draw_outages(track: &mut Track, model: &Model, node: &Node, recorded_period: 
     let end_ms = recorded_period.end;
     let changes = model.screen_cache.outages.get(&node.hostname).map(Vec::as_slice).unwrap_or_default();
     // Leave out the current outage, which is drawn below from the node's present state.
-    let includes_current_outage = false;
-    for outage in periods_in_state(includes_current_outage, changes, recorded_period) {
+    for outage in periods_in_state(false, changes, recorded_period) {
         track.fill(outage, symbol::BROKEN_RULE, Tone::Bad);
     }
     if let Some(since_ms) = unreachable_since_ms(model, node) {
@@ -118,7 +117,7 @@ pub fn unreachable_since_ms(model: &Model, node: &Node) -> Option<i64> {
         return None;
     }
     let last_status_ms = model.cluster.managers.get(&node.id)?.at_ms;
-    if last_status_ms > 0 { Some(last_status_ms) } else { None }
+    (last_status_ms > 0).then_some(last_status_ms)
 }
 
 /// Returns the time from which the console knows whether the node was up or down. Only nodes that run tasks send

@@ -264,8 +264,7 @@ fn where_repeats_state(holder: &Holder) -> bool {
 /// Builds the row for a service whose files are erased, but which must be restarted because its programs may still have
 /// the leaked value in memory.
 fn running_holder_cells(holder: &Holder, mut track: Track) -> Vec<Cell> {
-    let no_end = None;
-    track.span(holder.from_ms, no_end, Tone::Warning);
+    track.span(holder.from_ms, None, Tone::Warning);
     cells![
         Cell::from_column(&WHO, holder, &()),
         track.text().by_time(holder.from_ms),
@@ -503,7 +502,7 @@ pub fn restart_page(model: &Model) -> Option<Page> {
 /// Returns the SQL statement with which a database admin can do the selected step manually.
 pub fn sql_statement(model: &Model) -> Option<String> {
     let step = focused_step(model)?;
-    if step.sql.is_empty() { None } else { Some(step.sql.clone()) }
+    (!step.sql.is_empty()).then(|| step.sql.clone())
 }
 
 /// Explains the selected step in closing a leak: whether it is done, and how to carry it out.

@@ -51,8 +51,7 @@ pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
     let selected = list.selected.as_ref().and_then(|id| model.cluster.secrets.get(id));
     let selected_name = selected.map(|secret| secret.name.to_lowercase()).unwrap_or_default();
     let mut builder = RowBuilder { model, list, selected_name, keys: Vec::new() };
-    let top_level_depth = 0;
-    builder.add_parts(parts, top_level_depth);
+    builder.add_parts(parts, 0);
     let keys = builder.keys;
     list.set_keys(keys, model.secrets.ids.len() - model.secrets.config_count());
     true

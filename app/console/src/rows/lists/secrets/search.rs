@@ -22,7 +22,7 @@ pub fn all_secret_ids(model: &Model, id: ListId) -> Option<&Rc<Vec<String>>> {
         ListId::MatrixSecrets => grants::filtered_services(model).is_none(),
         _ => false,
     };
-    if lists_all_secrets { Some(&model.secrets.ids) } else { None }
+    lists_all_secrets.then_some(&model.secrets.ids)
 }
 
 /// Tests secrets against the user's filter.

@@ -225,7 +225,7 @@ pub fn shared_prefix<'a>(model: &Model, name: &'a str) -> Option<&'a str> {
     let prefix = &name[..=separator_index];
     // One of the matches is the secret with this name itself.
     let is_shared = model.secrets.ids_with_prefix(&prefix.to_lowercase()).take(2).count() == 2;
-    if is_shared { Some(prefix) } else { None }
+    is_shared.then_some(prefix)
 }
 
 fn name_cell(model: &Model, secret: &Secret) -> Text {

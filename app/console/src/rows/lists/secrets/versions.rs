@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use wardroom_api::VersionScope;
 use wardroom_api::audit::Event;
 use wardroom_api::v1::{AuditRecord, Rotation, Secret, Version, VersionState};
 use wardroom_view::copies::{self, ErasureStatus};
@@ -46,9 +47,6 @@ pub static VERSIONS: Description = Description {
     ],
     ..Description::new(|model| versions_table(model, model.screen().object_id(), model.size.width))
 };
-
-/// The version number that stands for all versions of a secret.
-const ALL_VERSIONS: u32 = 0;
 
 /// The minimum width of the time line.
 const TIME_LINE_MIN: usize = 22;
@@ -192,7 +190,9 @@ impl VersionUsage {
             _ => None,
         };
         let erasure = match version.state() {
-            VersionState::Revoked | VersionState::Destroyed => ErasureStatus::after_revoke(view, &secret.id, number),
+            VersionState::Revoked | VersionState::Destroyed => {
+                ErasureStatus::after_revoke(view, &secret.id, VersionScope::One(number))
+            }
             _ => ErasureStatus::default(),
         };
         Self {
@@ -211,7 +211,7 @@ impl VersionUsage {
 
 fn running_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation> {
     let rotation = model.cluster.rotation_of_secret(&secret.id)?;
-    if rotations::is_running(rotation) { Some(rotation) } else { None }
+    rotations::is_running(rotation).then_some(rotation)
 }
 
 /// Decides which state the row of a version shows. What tasks are doing with the version, such as still using it, takes
@@ -262,7 +262,7 @@ impl<'a> VersionRow<'a> {
         let is_still_used = self.version.state() == VersionState::Current
             || self.usage.replaced_by.is_some()
             || self.phase == VersionPhase::Pinned;
-        let end_ms = if is_still_used { None } else { Some(self.version.state_since_ms) };
+        let end_ms = (!is_still_used).then_some(self.version.state_since_ms);
         span(lifetime(self.model, self.secret), self.version.created_at_ms, end_ms, width, self.phase.status().tone)
     }
 
@@ -380,7 +380,7 @@ pub fn copies_table<'a>(model: &'a Model, id: &str) -> Table<'a> {
         };
         rows.push(CopyRow { key: copy.id(), version: format!("v{}", copy.version), since_ms: copy.since_ms, location });
     }
-    for machine in copies::Copies::find(view, id, ALL_VERSIONS).suspect_machines {
+    for machine in copies::Copies::find(view, id, VersionScope::All).suspect_machines {
         let location = bad(&machine.location);
         rows.push(CopyRow {
             key: machine.node_id.clone(),
@@ -434,8 +434,7 @@ fn history_rows<'a>(model: &'a Model, secret_names: &BTreeSet<String>) -> Vec<Ro
 }
 
 fn can_be_revoked(model: &Model, row: &Selection<'_>) -> bool {
-    row.secret
-        .is_some_and(|secret| !revoke::is_version_gone(&model.cluster, secret, row.version.unwrap_or(ALL_VERSIONS)))
+    row.secret.zip(row.version).is_some_and(|(secret, number)| !revoke::is_version_gone(&model.cluster, secret, number))
 }
 
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {

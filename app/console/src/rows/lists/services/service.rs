@@ -147,14 +147,13 @@ fn tasks_of<'a, 'b>(all_tasks: &'b TasksByService<'a>, service: &Service) -> &'b
 }
 
 fn status_of(model: &Model, all_tasks: &TasksByService<'_>, service: &Service) -> ServiceStatus {
-    let ignored_update = None;
-    service_status::evaluate(&model.cluster, service, tasks_of(all_tasks, service), ignored_update, model.now_ms)
+    service_status::evaluate(&model.cluster, service, tasks_of(all_tasks, service), None, model.now_ms)
 }
 
 /// Returns the name of the stack below which the service is listed.
 fn listed_stack<'a>(model: &Model, service: &'a Service) -> Option<&'a str> {
     let stack = stacks::stack_name(service)?;
-    if model.screen_cache.stacks.contains_key(stack) { Some(stack) } else { None }
+    model.screen_cache.stacks.contains_key(stack).then_some(stack)
 }
 
 /// Returns the key of the first service in the list, skipping the headings of stacks. Most actions need a service, so
@@ -277,7 +276,7 @@ fn group_heading(model: &Model, key: &str) -> Option<String> {
         return None;
     }
     let service = model.cluster.services.get(key)?;
-    if listed_stack(model, service).is_none() { Some("No stack".to_owned()) } else { None }
+    listed_stack(model, service).is_none().then(|| "No stack".to_owned())
 }
 
 /// Returns the name of the stack below which a service is drawn, or an empty name for a service without a stack.
@@ -384,7 +383,7 @@ fn service_state(model: &Model, service_id: &str, status: &ServiceStatus) -> Tex
 /// Returns the name of the service's container image, if it has one.
 pub fn image_name(service: &Service) -> Option<&str> {
     let run = service.spec.as_ref()?.run.as_ref()?;
-    if run.image.is_empty() { None } else { Some(format::image_name(&run.image)) }
+    (!run.image.is_empty()).then(|| format::image_name(&run.image))
 }
 
 /// Builds the row of a stack, which sums up its services. If the stack can be folded, the row also shows their tasks

@@ -51,8 +51,7 @@ pub const TIME_LINE: &str = "TIMELINE";
 
 /// Builds the table of the tasks for which `is_listed` is true.
 pub fn table<'a>(model: &'a Model, is_listed: impl Fn(&Task) -> bool + 'a) -> Table<'a> {
-    let no_time_line = None;
-    build_table(model, is_listed, max_name_width(model.size.width), no_time_line)
+    build_table(model, is_listed, max_name_width(model.size.width), None)
 }
 
 /// Like [`table`], but with a time line for each task. The time lines fill up a table that is `width` columns wide.
@@ -140,7 +139,7 @@ pub fn time_line_width(model: &Model, table_width: u16) -> u16 {
 /// another instance of the same replica failed.
 fn time_line(model: &Model, task: &Task, width: u16) -> Text {
     let period = recent_period(model);
-    let stopped_at_ms = if format::is_active(task) { None } else { Some(task.state_since_ms) };
+    let stopped_at_ms = (!format::is_active(task)).then_some(task.state_since_ms);
     let mut track = Track::new(period.clone(), width.into());
     if stopped_at_ms.is_none_or(|at_ms| at_ms >= period.start) {
         track.span(task.created_at_ms, stopped_at_ms, task_status(model, task).tone);

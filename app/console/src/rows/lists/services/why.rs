@@ -96,7 +96,7 @@ impl Chain<'_> {
     /// Returns the command that fixes or investigates the step at which the secret's delivery has a problem, if any.
     pub fn fix(&self) -> Option<String> {
         let command = &self.problem()?.command;
-        if command.is_empty() { None } else { Some(command.clone()) }
+        (!command.is_empty()).then(|| command.clone())
     }
 }
 

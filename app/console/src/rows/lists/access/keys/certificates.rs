@@ -86,7 +86,7 @@ fn root_certificate(model: &Model) -> Option<Certificate> {
         kind: CertificateKind::Root,
         holders: Vec::new(),
         expires_ms: cluster.root_not_after_ms,
-        problem: if expires_soon { Some(CertificateProblem::Expiring) } else { None },
+        problem: expires_soon.then_some(CertificateProblem::Expiring),
     })
 }
 

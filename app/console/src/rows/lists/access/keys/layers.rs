@@ -283,7 +283,7 @@ fn disk_key_age(model: &Model, manager: &ManagerKeyInfo<'_>) -> String {
 fn encrypted_bytes(manager: &ManagerKeyInfo<'_>) -> Option<u64> {
     let key_uses = &manager.live_status()?.uses;
     let bytes: u64 = key_uses.iter().map(|key_use| key_use.log_bytes.saturating_add(key_use.snapshot_bytes)).sum();
-    if bytes == 0 { None } else { Some(bytes) }
+    (bytes != 0).then_some(bytes)
 }
 
 /// Returns the alert to show on a manager's disk key: an error, else a rotation in progress, else a warning. Returns
@@ -333,10 +333,8 @@ fn master_key(model: &Model) -> Layer {
 /// Returns a failure if some manager has a different master key than the cluster.
 fn master_alert(view: &ClusterView) -> Option<Alert> {
     let mismatched = keys::mismatched_master_keys(view, view.cluster.as_ref()?);
-    if mismatched.is_empty() {
-        return None;
-    }
-    Some(Alert::Failure(format!("{} has a different key: restore that manager", mismatched.join(", "))))
+    (!mismatched.is_empty())
+        .then(|| Alert::Failure(format!("{} has a different key: restore that manager", mismatched.join(", "))))
 }
 
 /// Builds the layer for the key of the secret's current version.

@@ -46,7 +46,7 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
 
     let is_backup_count_known = backup.is_some() && view.left_out.all == 0;
-    let secrets_in_backup = if is_backup_count_known { Some(count_in_backup) } else { None };
+    let secrets_in_backup = is_backup_count_known.then_some(count_in_backup);
     screen_cache.keys.secret_count = secret_count;
     screen_cache.keys.thefts = theft::possible_thefts(model, secrets_in_backup);
 }
@@ -226,9 +226,8 @@ fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
 /// Explains the selected "what if this is stolen" row: which secrets the thief could read, why, and what to do.
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let theft = find_theft(model, row.key)?;
-    let with_noun = true;
     let properties = vec![
-        ("exposes", exposure_text(theft.opens, model.screen_cache.keys.secret_count, with_noun)),
+        ("exposes", exposure_text(theft.opens, model.screen_cache.keys.secret_count, true)),
         ("why", plain(&theft.reason)),
         (if theft.fix.is_preventive { "to prevent it" } else { "afterwards" }, plain(theft.fix.steps)),
         ("first step", plain(theft.fix.command.as_deref().unwrap_or_default())),

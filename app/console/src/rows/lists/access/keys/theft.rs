@@ -389,8 +389,7 @@ fn runner_exposure(model: &Model, runner: &Operator) -> (Opens, String) {
         "Anyone with this token can read only the secrets that match {}.",
         copies::abbreviated_list(&runner.secrets)
     );
-    let no_granted_ids = BTreeSet::new();
-    (Opens::Exactly(readable_count(model, runner, &runner.secrets, no_granted_ids)), reason)
+    (Opens::Exactly(readable_count(model, runner, &runner.secrets, BTreeSet::new())), reason)
 }
 
 /// Counts the secrets that a member of a team can read: the secrets that the team owns, and the secrets that are

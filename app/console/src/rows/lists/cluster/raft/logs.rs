@@ -41,7 +41,7 @@ impl<'a> Log<'a> {
     pub fn last_index(&self) -> Option<u64> {
         let self_reported_index = self.manager.status.map(|status| status.last_index).unwrap_or_default();
         let last_index = self_reported_index.max(self.matched_index);
-        if last_index > 0 { Some(last_index) } else { None }
+        (last_index > 0).then_some(last_index)
     }
 }
 

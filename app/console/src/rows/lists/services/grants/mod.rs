@@ -123,7 +123,7 @@ fn passes_filter(service: &Service, filter: &Filter) -> bool {
 /// Returns the list of services that forms the columns of the grant matrix, but only if the user has filtered it.
 pub fn filtered_services(model: &Model) -> Option<&List> {
     let services = model.list(ListId::Matrix)?;
-    if services.filter.is_empty() { None } else { Some(services) }
+    (!services.filter.is_empty()).then_some(services)
 }
 
 /// Whether the matrix is in its default state: the secrets are in their default order, and neither axis is filtered.
