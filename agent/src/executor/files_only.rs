@@ -63,10 +63,8 @@ impl Executor for FilesOnly {
             Some(process) => Lifetime::of_process(process)?,
             None => Lifetime::UntilStopped,
         };
-        let path = match self.service_paths_for(job) {
-            Some(paths) => Some(paths.add(&job.service.name, &job.secrets_dir)?),
-            None => None,
-        };
+        let path =
+            self.service_paths_for(job).map(|paths| paths.add(&job.service.name, &job.secrets_dir)).transpose()?;
         // The task may belong to a `wardroom run` process: a separate one, or this one if the worker is a runner. After
         // each change of the files, we then ask that process whether its program still works.
         let run_client = match owning_run_process.or(self.runner_process.as_deref()) {

@@ -9,11 +9,17 @@ use crate::arguments::Format;
 use crate::inspect;
 use crate::session::Session;
 
-/// Describes the object of each reference (a name, id or id prefix), and prints the descriptions as a JSON array or,
-/// with `is_pretty`, as readable text. If some references fail, the others are still printed before this fails.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Layout {
+    Json,
+    Pretty,
+}
+
+/// Describes the object of each reference (a name, id or id prefix), and prints the descriptions as a JSON array or
+/// as readable text. If some references fail, the others are still printed before this fails.
 pub async fn inspect(
     references: &[String],
-    is_pretty: bool,
+    layout: Layout,
     session: &mut Session,
     describe: impl AsyncFn(&Session, &str) -> Result<Value, Report>,
 ) -> Result<(), Report> {
@@ -24,7 +30,7 @@ pub async fn inspect(
     })
     .await;
 
-    if is_pretty && session.output.format == Format::Table {
+    if layout == Layout::Pretty && session.output.format == Format::Table {
         for (index, document) in documents.iter().enumerate() {
             let separator = if index == 0 { "" } else { "\n" };
             session.output.text(&format!("{separator}{}\n", sanitize_lines(&inspect::to_readable_text(document))))?;

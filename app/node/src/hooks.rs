@@ -309,10 +309,7 @@ impl Hooks for DirectoryHooks {
 }
 
 async fn post_webhook(alert: AlertRequest<'_>) -> Result<(), AlertError> {
-    let key = match alert.key {
-        Some(key) => Some(webhook_setting_as_text(key.expose())?),
-        None => None,
-    };
+    let key = alert.key.map(|key| webhook_setting_as_text(key.expose())).transpose()?;
     let address = webhook_setting_as_text(alert.address.expose())?;
     let extra_roots = (!alert.ca_pem.is_empty()).then_some(alert.ca_pem);
     let webhook = Webhook::new(address, key, extra_roots).map_err(io::Error::from)?;

@@ -63,8 +63,8 @@ pub(crate) fn default_on_change(state: &State) -> OnChange {
     if state.supports(Feature::ON_CHANGE_AUTO) { OnChange::Auto } else { OnChange::Swap }
 }
 
-/// Returns the file format version for a backup of `state`. A state that still has the digest of the first releases gets
-/// version 1, so that those releases can restore the backup.
+/// Returns the file format version for a backup of `state`. A state that still has the digest of the first releases
+/// gets version 1, so that those releases can restore the backup.
 pub(crate) fn backup_format(state: &State) -> u8 {
     if state.supports(Feature::INCREMENTAL_DIGEST) { 2 } else { 1 }
 }
@@ -84,8 +84,8 @@ pub(crate) fn would_grant_vote(response: &v1::VoteResponse, request: &v1::VoteRe
     (voter_last.term, voter_last.node, voter_last.index) <= (own_last.term, own_last.node, own_last.index)
 }
 
-/// Whether the audit log says that the secret's retire hook has revoked this version's key at its provider. For
-/// earlier releases, that was the only record of it.
+/// Whether the audit log says that the secret's retire hook has revoked this version's key at its provider. For earlier
+/// releases, that was the only record of it.
 pub(crate) fn audit_log_shows_retirement(state: &State, secret: &Secret, version: &Version) -> bool {
     let mut records = state.audit().rev().take_while(|record| record.at_ms >= version.created_at_ms);
     records.any(|record| match Event::parse(&record.action, &record.object, "ok", &record.detail) {

@@ -244,10 +244,7 @@ impl Replica {
     /// first. If `index` is `None` or too old, the events are `None`, and the caller has to use the whole state.
     pub(crate) fn read_since<R>(&self, index: Option<u64>, read: impl FnOnce(&State, Option<Vec<Event>>) -> R) -> R {
         let state = self.0.state.read();
-        let events = match index {
-            Some(index) => self.0.recent.lock().after(index),
-            None => None,
-        };
+        let events = index.and_then(|index| self.0.recent.lock().after(index));
         read(&state, events)
     }
 

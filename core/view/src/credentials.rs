@@ -21,8 +21,8 @@ pub fn pending_withdrawals(secret: &Secret) -> Vec<Credential> {
     credentials
 }
 
-/// The credentials of one version, or of all versions, whose withdrawal has not finished. This also
-/// works for a secret that was removed.
+/// The credentials of one version, or of all versions, whose withdrawal has not finished. This also works for a secret
+/// that was removed.
 pub fn pending_withdrawals_of_version(view: &ClusterView, secret_id: &str, version: VersionScope) -> Vec<Credential> {
     let mut credentials = match view.secrets.get(secret_id) {
         Some(secret) => pending_withdrawals(secret),

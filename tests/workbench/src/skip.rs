@@ -27,8 +27,8 @@ pub fn root_or_skip(test: &str) -> bool {
     true
 }
 
-/// Returns whether a worker can start tasks here. As root, it mounts the secrets of each task, which the root of a plain
-/// container may not. Skips the test otherwise.
+/// Returns whether a worker can start tasks here. As root, it mounts the secrets of each task, which the root of a
+/// plain container may not. Skips the test otherwise.
 pub fn tasks_or_skip(test: &str) -> bool {
     let may_mount = || Command::new("unshare").args(["--mount", "true"]).output().is_ok_and(|run| run.status.success());
     let can_start = !rustix::process::geteuid().is_root() || may_mount();

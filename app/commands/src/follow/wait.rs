@@ -103,8 +103,8 @@ impl LiveView {
 
     /// Calls `observe` on each new view until it returns `Done`, and returns that result.
     ///
-    /// Returns `None` if progress stalls, or if the connection is lost and doesn't come back in time. `index` is
-    /// the Raft index of the change, and older views are skipped.
+    /// Returns `None` if progress stalls, or if the connection is lost and doesn't come back in time. `index` is the
+    /// Raft index of the change, and older views are skipped.
     ///
     /// `observe` is called once more when the timeout expires, because a change can finish without any new event. For
     /// example, a service only has to keep running for long enough.

@@ -39,8 +39,8 @@ pub enum Change {
     },
     Service {
         id: String,
-        /// The service's update status from before this change, so that the result of an earlier update is not
-        /// mistaken for the result of this one.
+        /// The service's update status from before this change, so that the result of an earlier update is not mistaken
+        /// for the result of this one.
         earlier_update: Option<v1::UpdateStatus>,
     },
     Node {

@@ -49,8 +49,8 @@ pub struct FactsFromAuditLog {
 }
 
 impl<'a> Revocation<'a> {
-    /// Reads the progress of a revocation from the view of the cluster. `dek_order` is the sequence number of
-    /// the disk key (DEK) rotation that `--shred` has started, or 0 without `--shred`.
+    /// Reads the progress of a revocation from the view of the cluster. `dek_order` is the sequence number of the disk
+    /// key (DEK) rotation that `--shred` has started, or 0 without `--shred`.
     pub fn of(
         inputs: &VerdictInputs<'a>,
         secret_id: &'a str,

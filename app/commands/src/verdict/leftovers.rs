@@ -76,8 +76,8 @@ pub(super) fn unfinished_withdrawal(
     }))
 }
 
-/// Returns the backups that contain the value of a version, or of any version. Fails with the reason if the
-/// audit records cannot be read.
+/// Returns the backups that contain the value of a version, or of any version. Fails with the reason if the audit
+/// records cannot be read.
 pub fn affected_backups<'a>(
     inputs: &VerdictInputs<'a>,
     secret_id: &str,

@@ -192,9 +192,9 @@ pub(crate) async fn run(denied_calls: DeniedCalls, proposer: Proposer) {
 
 /// Writes the audit record for one counter. Returns `false` if it has to be retried.
 ///
-/// Only the leader can write the record, so a follower forwards it. During an upgrade, the
-/// leader may run a release that does not accept forwarded records. The follower then repeats the denied call on the
-/// leader, which denies and records it.
+/// Only the leader can write the record, so a follower forwards it. During an upgrade, the leader may run a release
+/// that does not accept forwarded records. The follower then repeats the denied call on the leader, which denies and
+/// records it.
 async fn write_record(proposer: &Proposer, counter: &Counter) -> bool {
     let other_leader = proposer.other_leader();
     if let Some(leader) = &other_leader

@@ -124,8 +124,8 @@ async fn may_skip_catch_up(context: &Context, leadership: &Leadership) -> bool {
 
 /// Whether this manager can run a write's handler itself, instead of forwarding the whole request to the leader.
 ///
-/// All managers must be new enough to accept forwarded proposals, and this manager needs enough disk space
-/// to keep up with the log.
+/// All managers must be new enough to accept forwarded proposals, and this manager needs enough disk space to keep up
+/// with the log.
 async fn can_run_write_handler_here(context: &Context) -> bool {
     context.replica.read(|state| state.supports(Feature::FORWARDED_PROPOSALS))
         && context.consensus.log.check_space(0).await == DiskSpace::Enough

@@ -70,8 +70,8 @@ impl Transaction<'_> {
         self.emit_change(ObjectKey::Audit(record.sequence));
     }
 
-    /// Makes space for one more record if the audit log is full. A dropped record that describes an
-    /// operator's change is not deleted, but moved to an archive (`earlier_changes`).
+    /// Makes space for one more record if the audit log is full. A dropped record that describes an operator's change
+    /// is not deleted, but moved to an archive (`earlier_changes`).
     fn drop_oldest_audit_records(&mut self) {
         while self.state.monitoring.audit.len() >= AUDIT_KEPT {
             let Some(oldest) = self.state.monitoring.audit.pop_front() else { return };
@@ -125,8 +125,8 @@ impl Transaction<'_> {
 
 /// Writes an audit record for an API request that was denied.
 ///
-/// It also increases the cluster's count of denied requests. The count can grow by more than 1, because
-/// the `reason` of repeated requests ends with their number, as in `(40 times)`.
+/// It also increases the cluster's count of denied requests. The count can grow by more than 1, because the `reason` of
+/// repeated requests ends with their number, as in `(40 times)`.
 pub(super) fn note_refusal(transaction: &mut Transaction<'_>, method: &str, reason: &str) {
     transaction.audit_outcome(DeniedCall::ACTION, shorten(method, 200), Outcome::Denied, shorten(reason, 500));
     if transaction.state.supports(Feature::DENIED_CALL_COUNT) {

@@ -218,8 +218,8 @@ fn clean_up_after_last_receipt(transaction: &mut Transaction<'_>, key: &FileReco
 /// Marks the files of a finished task as erased if the worker never reported writing them.
 ///
 /// A record that is `Failed` and has a pending erasure is ambiguous: it may be the erasure that failed, and not the
-/// delivery. Such a record therefore keeps waiting for the worker's receipt. The exception is a task
-/// that the worker rejected, because that task never had its files.
+/// delivery. Such a record therefore keeps waiting for the worker's receipt. The exception is a task that the worker
+/// rejected, because that task never had its files.
 pub(super) fn mark_undelivered_as_erased(transaction: &mut Transaction<'_>, task: &TaskId, detail: &str) {
     let had_files = transaction.state.tasks().get(task).is_some_and(|task| task.status.state != TaskState::Rejected);
     let waits_for_failed_erasures = had_files && transaction.state.supports(Feature::WAITING_FOR_FAILED_ERASURES);

@@ -245,9 +245,9 @@ fn mark_skipped_versions_as_erased(transaction: &mut Transaction<'_>, delivered:
     let mut skipped_keys = Vec::new();
     for (key, file_record) in transaction.state.file_records_at_same_target(delivered) {
         let was_never_reported = file_record.state == FileRecordState::Pending;
-        // This receipt may have been delayed, and a newer file may be on its way to the same path by now. A
-        // delivery therefore only proves the absence of earlier versions of the same secret, and only while the
-        // task still needs the delivered file.
+        // This receipt may have been delayed, and a newer file may be on its way to the same path by now. A delivery
+        // therefore only proves the absence of earlier versions of the same secret, and only while the task still needs
+        // the delivered file.
         let is_earlier_version = key.secret == delivered.secret && key.version < delivered.version;
         let was_replaced = (is_delivered_file_needed && is_earlier_version)
             || !transaction.state.supports(Feature::LATE_DELIVERY_RECEIPTS);
@@ -295,8 +295,8 @@ fn record_missing_file(transaction: &mut Transaction<'_>, key: &FileRecordKey) {
         return;
     }
     // The leader may have sent a pending file just after the worker listed its files, so its absence proves nothing.
-    // Such a file is left alone even if it is no longer assigned: the worker will confirm the erasure,
-    // or the leader will if it never sent the file.
+    // Such a file is left alone even if it is no longer assigned: the worker will confirm the erasure, or the leader
+    // will if it never sent the file.
     let is_pending = state == Some(FileRecordState::Pending);
     if is_pending && (is_assigned || transaction.state.supports(Feature::WAITING_FOR_PENDING_FILES)) {
         return;

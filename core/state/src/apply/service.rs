@@ -249,8 +249,8 @@ fn start_update(transaction: &mut Transaction<'_>, id: &ServiceId, spec: Service
         return;
     }
 
-    // New placement constraints may require tasks to move to other nodes. They are moved one after the
-    // other in a rolling update.
+    // New placement constraints may require tasks to move to other nodes. They are moved one after the other in a
+    // rolling update.
     let moves_tasks = transaction.state.supports(Feature::ROLLING_CONSTRAINTS) && old.constraints != spec.constraints;
     let needs_rollout = old.run != spec.run || old.grants != spec.grants || moves_tasks || service.is_paused();
     let status = if needs_rollout {

@@ -5,8 +5,8 @@
 //!
 //! # Guarantees
 //!
-//! - Such a machine has a record until it has shown that it has no such value, or until an admin writes
-//!   it off. The record outlives the node, so that removing a machine does not make its values count as erased.
+//! - Such a machine has a record until it has shown that it has no such value, or until an admin writes it off. The
+//!   record outlives the node, so that removing a machine does not make its values count as erased.
 //!
 //! # Assumptions
 //!

@@ -51,8 +51,8 @@ impl Constraint {
         key.to_lowercase()
     }
 
-    /// Returns the same constraint with a normalized key and a trimmed value. Earlier formats store
-    /// constraints only in this form.
+    /// Returns the same constraint with a normalized key and a trimmed value. Earlier formats store constraints only in
+    /// this form.
     #[must_use]
     pub fn normalized(&self) -> Self {
         Self { key: self.normalized_key(), equal: self.equal, value: self.value.trim().to_owned() }

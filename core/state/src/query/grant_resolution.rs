@@ -56,8 +56,8 @@ impl State {
 
     /// Whether tasks may stay assigned to a node that is down.
     ///
-    /// Older managers would refuse to finish a rotation until those tasks had confirmed the new
-    /// version, which they cannot do.
+    /// Older managers would refuse to finish a rotation until those tasks had confirmed the new version, which they
+    /// cannot do.
     pub fn may_keep_tasks_on_down_nodes(&self) -> bool {
         self.supports(Feature::UNREACHABLE_TASKS)
     }

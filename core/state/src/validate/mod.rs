@@ -124,8 +124,8 @@ pub fn signal(name: &str) -> Result<(), Refusal> {
 pub fn service_spec(spec: &ServiceSpec, format: u8) -> Result<(), Refusal> {
     service_name(&spec.name)?;
     run_spec::check(&spec.run)?;
-    // A mount on the secrets directory would hide the service's own secret files. It is allowed if the
-    // service has none, so that the service can read a volume that another service fills.
+    // A mount on the secrets directory would hide the service's own secret files. It is allowed if the service has
+    // none, so that the service can read a volume that another service fills.
     let may_hide_secrets_dir = Feature::MOUNTS_ON_SECRETS_DIR.is_in(format) && spec.grants.is_empty();
     if !may_hide_secrets_dir {
         container::check_secrets_are_visible(&spec.run.mounts)?;

@@ -24,8 +24,8 @@ pub struct ErasureStatus {
 }
 
 impl ErasureStatus {
-    /// Finds what remains after `version` was revoked. Other versions with the same value,
-    /// which a rollback creates, count too.
+    /// Finds what remains after `version` was revoked. Other versions with the same value, which a rollback creates,
+    /// count too.
     pub fn after_revoke(view: &ClusterView, secret_id: &str, version: VersionScope) -> Self {
         let mut erasure = Self::default();
         // The revocation has deleted the stored value of `version`, so only its copies can remain. The other versions

@@ -24,8 +24,8 @@
 //!   looks for copies of the revoked versions, but does not check again whether the managers still store them.
 //! - The secret still lists the version. Suspect machines are matched by the version's creation time, so none is found
 //!   for a version that is no longer listed. For a removed secret, pass the secret as it was before its removal.
-//! - The managers keep a record of each copy until it is erased or written off. A cluster in an older format
-//!   cannot report unconfirmed copies and suspect machines.
+//! - The managers keep a record of each copy until it is erased or written off. A cluster in an older format cannot
+//!   report unconfirmed copies and suspect machines.
 //! - Workers and Docker report truthfully. A client cannot inspect other machines, so it has no other evidence.
 //!
 //! # What "erased" does not cover

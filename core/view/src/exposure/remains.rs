@@ -16,7 +16,8 @@ pub struct Remainder {
     pub advice: String,
 }
 
-/// Predicts what will still have the value after `version` is revoked. `records` must be all audit records, oldest first.
+/// Predicts what will still have the value after `version` is revoked. `records` must be all audit records, oldest
+/// first.
 pub fn after_revocation(
     view: &ClusterView,
     secret: &Secret,

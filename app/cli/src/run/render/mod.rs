@@ -152,10 +152,7 @@ fn parse_access(render: &Render) -> Result<Access, Report> {
         return Err(Report::usage(format!("'{}' is not a valid mode", sanitize(&render.mode)))
             .hint("write an octal mode, such as 0400"));
     };
-    let owner = match &render.owner {
-        Some(owner) => Some(user::resolve(Some(owner))?),
-        None => None,
-    };
+    let owner = render.owner.as_ref().map(|owner| user::resolve(Some(owner))).transpose()?;
     Ok(Access { owner, mode })
 }
 

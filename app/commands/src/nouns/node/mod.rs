@@ -191,7 +191,7 @@ pub async fn inspect(arguments: &NodeInspect, session: &mut Session) -> Result<(
         })
         .await;
     }
-    batch::inspect(&arguments.references, false, session, async |session, reference| {
+    batch::inspect(&arguments.references, batch::Layout::Json, session, async |session, reference| {
         let node = session.look_up::<v1::Node>(resolve_self(reference, &status)).await?;
         Ok(inspect::node(&node, &status.leader))
     })

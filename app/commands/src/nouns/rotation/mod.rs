@@ -71,7 +71,8 @@ pub struct RotationLs {
 }
 
 pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
-    batch::inspect(&arguments.of.references, arguments.pretty, session, describe).await
+    let layout = if arguments.pretty { batch::Layout::Pretty } else { batch::Layout::Json };
+    batch::inspect(&arguments.of.references, layout, session, describe).await
 }
 
 async fn describe(session: &Session, reference: &str) -> Result<Value, Report> {

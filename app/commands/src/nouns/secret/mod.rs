@@ -113,7 +113,8 @@ pub struct OneSecret {
 
 pub async fn inspect(arguments: &Inspect, session: &mut Session) -> Result<(), Report> {
     let describe = async |session: &Session, reference: &str| Ok(inspect::secret(&session.look_up(reference).await?));
-    batch::inspect(&arguments.of.references, arguments.pretty, session, describe).await
+    let layout = if arguments.pretty { batch::Layout::Pretty } else { batch::Layout::Json };
+    batch::inspect(&arguments.of.references, layout, session, describe).await
 }
 
 /// Fails if `--expires` is used with a cluster that would ignore it.

@@ -269,7 +269,7 @@ pub async fn inspect(inspect: &Inspect, session: &mut Session) -> Result<(), Rep
     if inspect.pretty && !session.output.is_json() {
         return inspect_pretty::services(&inspect.of.references, session).await;
     }
-    batch::inspect(&inspect.of.references, false, session, async |session, reference| {
+    batch::inspect(&inspect.of.references, batch::Layout::Json, session, async |session, reference| {
         Ok(inspect::service::service(&session.look_up::<v1::Service>(reference).await?))
     })
     .await

@@ -63,10 +63,7 @@ pub fn read_compose(root: &Node, problems: &mut Problems) -> Compose {
     let mut fields = Fields::top_level(root, "the compose file", problems);
     // The Compose specification has made `version` obsolete, so it is accepted and ignored.
     fields.take("version");
-    let name = match fields.take("name") {
-        Some(node) => read_located_text(node, "name", fields.problems),
-        None => None,
-    };
+    let name = fields.take("name").and_then(|node| read_located_text(node, "name", fields.problems));
     let compose = Compose {
         name,
         services: read_section(&mut fields, "services", service::read_service),

@@ -95,9 +95,6 @@ fn parse_target_and_published(target: Option<&str>, published: Option<&str>) -> 
     if target.count() != 1 {
         return None;
     }
-    let published = match published {
-        Some(text) => Some(PortRange::parse(text)?),
-        None => None,
-    };
+    let published = published.map(|text| PortRange::parse(text)).transpose()?;
     Some((target, published))
 }

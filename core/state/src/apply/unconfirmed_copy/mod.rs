@@ -3,9 +3,9 @@
 //!
 //! # Guarantees
 //!
-//! - A record is opened for each file on a removed node, and for each value that `wardroom render` may
-//!   write into other files. It outlives its task, version and secret, so that a value is not reported as erased while
-//!   such a copy may exist.
+//! - A record is opened for each file on a removed node, and for each value that `wardroom render` may write into other
+//!   files. It outlives its task, version and secret, so that a value is not reported as erased while such a copy may
+//!   exist.
 //! - A record is closed only if `render` has checked its files or an admin writes it off. Both are audited.
 //! - Beyond [`COPY_RECORDS_MAX`] copies of one version, further ones are only counted, so that the state stays bounded.
 //!
@@ -72,8 +72,8 @@ pub(super) fn track_rendered_files(transaction: &mut Transaction<'_>, source: &F
 
 /// Starts to track an unconfirmed copy, and returns whether a new record was created under `key`.
 ///
-/// Returns `false` if the record exists already, if the state's format has no such records, or if the version has so many
-/// copies that this one is only counted.
+/// Returns `false` if the record exists already, if the state's format has no such records, or if the version has so
+/// many copies that this one is only counted.
 fn start_tracking(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder: Holder) -> bool {
     let state = &*transaction.state;
     if !state.supports(Feature::UNCONFIRMED_COPIES) || state.unconfirmed_copy(key).is_some() {

@@ -323,8 +323,8 @@ pub fn progress_symbols(files: &[File<'_>], max_width: usize) -> Text {
     text
 }
 
-/// Shows the number of files that are in use and the number that must be erased, each after its symbol. The files
-/// in use get the symbol for "arriving" if some are not verified yet, and otherwise that of `when_verified`.
+/// Shows the number of files that are in use and the number that must be erased, each after its symbol. The files in
+/// use get the symbol for "arriving" if some are not verified yet, and otherwise that of `when_verified`.
 pub fn counts_text(counts: FileCounts, when_verified: FileState) -> Text {
     let in_use_count = counts.verified + counts.waiting;
     let mut text = Text::default();
