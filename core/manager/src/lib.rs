@@ -30,8 +30,7 @@
 //! | `net/` | connections, and the identity of their peers |
 //! | `cluster_time`, `status_table`, `replica` | what this manager knows: the time, the managers, the state |
 //! | [`backup`], `root_ca` | the format of backups; the root's key |
-//! | `auth/`, `wire/` | who may call what; conversion between the state and the protos |
-//! | `legacy` | rules for managers and data of earlier releases |
+//! | `auth/`, `wire/` | who may call what; conversion between the state and the protos, also for earlier releases |
 //! | `config`, `hooks`, `failure`, `entry_limits`, `single_flight`, `opaque` | settings, I/O traits and small types |
 
 mod auth;
@@ -46,7 +45,6 @@ mod entry_limits;
 mod failure;
 mod hooks;
 pub mod issuer;
-mod legacy;
 mod maintenance;
 mod manager;
 mod membership;

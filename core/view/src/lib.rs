@@ -23,7 +23,6 @@ pub mod members;
 pub mod old_values;
 pub mod order;
 pub mod plan_text;
-pub mod reads;
 pub mod rotations;
 pub mod secret_index;
 pub mod secrets;

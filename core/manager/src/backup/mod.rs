@@ -22,7 +22,7 @@ mod encryption;
 #[cfg(test)]
 mod tests;
 
-use crate::legacy;
+use crate::wire::legacy;
 use wardroom_ca::{JoinToken, Root};
 use wardroom_keys::{MasterKey, SecretBytes, ValueContext, pem};
 use wardroom_state::model::cluster::Cluster;

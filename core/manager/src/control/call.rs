@@ -13,10 +13,10 @@ use crate::auth::caller::Caller;
 use crate::auth::team_rules::{self, TeamRuleError};
 use crate::context::Context;
 use crate::control::plan::{Health, Plan};
-use crate::legacy::NeedsUpgrade;
 use crate::propose::local::Committed;
 use crate::raft::ProposeError;
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 
 pub(crate) type CallResult<T> = Result<T, Failure>;
 

@@ -22,9 +22,9 @@ use crate::control::secrets::{self, rotations, scan, source_checks, unconfirmed_
 use crate::control::services::{self, deployments, logs};
 use crate::control::watch::Watcher;
 use crate::control::{forward, list, operators, rehearsal, teams};
-use crate::legacy;
 use crate::status_table::StatusEntry;
 use crate::wire::error::Failure;
+use crate::wire::legacy;
 
 pub(super) struct ControlHandler {
     pub(super) context: Context,

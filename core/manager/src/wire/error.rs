@@ -1,6 +1,6 @@
 //! Defines the reasons why a call can fail, and maps each to a gRPC code.
 
-use crate::legacy::NeedsUpgrade;
+use crate::wire::legacy::NeedsUpgrade;
 use std::io;
 
 use tonic::{Code, Status};

@@ -15,6 +15,7 @@ pub(crate) mod credentials;
 mod enums;
 pub(crate) mod error;
 pub(crate) mod hours;
+pub(crate) mod legacy;
 pub(crate) mod limits;
 mod members;
 mod monitoring;

@@ -14,9 +14,9 @@ use wardroom_state::model::unconfirmed_copy::Syncing;
 use wardroom_state::refusal::Refusal;
 use wardroom_state::{Feature, State, validate};
 
-use crate::legacy;
 use crate::wire::enums::SameNames;
 use crate::wire::error::Failure;
+use crate::wire::legacy;
 use crate::wire::limits;
 use crate::wire::run_spec::{requested_restart, requested_roll, requested_run};
 use crate::wire::swarm_copies::{swarm_report_from_proto, syncing_secrets};

@@ -61,6 +61,14 @@ mod tests {
     }
 
     #[test]
+    fn a_state_that_release_0_6_has_written_keeps_its_bytes_and_its_digest() {
+        let bytes = include_bytes!("../../../../tests/upgrade/release-0.6/state");
+        let state = State::decode(bytes).unwrap();
+        assert_eq!((state.format(), state.encode().as_slice()), (8, bytes.as_slice()));
+        assert_eq!(state.digest()[..8], [0xbf, 0x35, 0xc7, 0x97, 0x2b, 0x10, 0xc7, 0xb1]);
+    }
+
+    #[test]
     fn every_part_of_the_state_counts() {
         let mut script = Script::with_web(&["db"]);
         script.play(Command::RaiseFormat { format: 5 });

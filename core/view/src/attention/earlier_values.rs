@@ -6,7 +6,8 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, Service, ServiceSpec, Task, TaskState};
 
 use super::{About, Check, Findings, Severity};
-use crate::{format, reads, rotations, secrets};
+use crate::copies::reads;
+use crate::{format, rotations, secrets};
 
 /// After a rotation, we wait at least this long before reporting a program that has not read the new value, because
 /// many programs poll their files.

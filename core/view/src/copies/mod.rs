@@ -41,6 +41,7 @@
 mod erasure;
 #[cfg(test)]
 mod erasure_tests;
+pub(crate) mod reads;
 pub mod swarm;
 
 use std::collections::BTreeSet;

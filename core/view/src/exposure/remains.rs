@@ -6,7 +6,8 @@ use wardroom_api::v1::{AuditRecord, FileRecord, Secret, TaskState};
 use wardroom_api::{ClusterView, VersionScope, service_of};
 
 use crate::backups::{self, BackupWithValue};
-use crate::{format, reads, time};
+use crate::copies::reads;
+use crate::{format, time};
 
 /// Something that will still have a value after its erasure, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]

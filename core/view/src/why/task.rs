@@ -4,7 +4,8 @@ use wardroom_api::v1::{self, Executor, FileRecordState, NodeState, Reading, Task
 use wardroom_api::{ClusterView, Labeled};
 
 use super::{CheckedGrant, Link, Step, StepResult, TaskChain};
-use crate::{grants, reads, secrets, time};
+use crate::copies::reads;
+use crate::{grants, secrets, time};
 
 const LIST_NODES: &str = "wardroom node ls";
 

@@ -20,10 +20,10 @@ use crate::control::call::{Call, CallResult};
 use crate::control::issuer::{Issuer, read_cluster};
 use crate::control::nodes::join_tokens;
 use crate::control::plan;
-use crate::legacy::NeedsUpgrade;
 use crate::sources::{self, accounts, scheduled_rotations};
 use crate::wire;
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 
 /// Requires the admin role, unless the request only creates or removes networks. Operators may do that, because their
 /// services need networks.

@@ -16,9 +16,9 @@ use wardroom_view::attention::Check;
 
 use crate::auth::authorize;
 use crate::control::call::{Call, CallResult};
-use crate::legacy::NeedsUpgrade;
 use crate::wire::error::Failure;
 use crate::wire::hours::Hours;
+use crate::wire::legacy::NeedsUpgrade;
 
 const DELAYS_MS: RangeInclusive<u64> = 1_000..=3_600_000;
 const MUTE_MAX_MS: i64 = 366 * 86_400_000;

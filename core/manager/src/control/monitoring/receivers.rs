@@ -13,10 +13,10 @@ use wardroom_state::validate;
 
 use super::{check_text, propose_change};
 use crate::control::call::{Call, CallResult};
-use crate::legacy::NeedsUpgrade;
 use crate::monitoring::delivery;
 use crate::wire::SameNames;
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 
 const MINUTE_MS: u64 = 60_000;
 const DAY_MS: u64 = 86_400_000;

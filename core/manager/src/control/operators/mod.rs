@@ -25,9 +25,9 @@ use crate::auth::member::Member;
 use crate::control::call::{Call, CallResult};
 use crate::control::issuer::{Issuer, manager_addresses};
 use crate::control::teams;
-use crate::legacy::NeedsUpgrade;
 use crate::wire;
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 
 /// Adds an operator, or renews one. Depending on the request, the operator gets a certificate, a runner's token, or is
 /// tied to a Unix user.

@@ -6,9 +6,9 @@ use wardroom_state::command::Command;
 use wardroom_state::model::operator::OperatorRole;
 
 use super::record_former_access_command;
-use crate::legacy::NeedsUpgrade;
 use crate::wire;
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 
 const MINUTE_MS: u64 = 60_000;
 

@@ -26,11 +26,11 @@ use crate::control::issuer::{manager_addresses, read_cluster};
 use crate::control::nodes::join_tokens;
 use crate::control::services;
 use crate::hooks::JobIssuer;
-use crate::legacy::NeedsUpgrade;
 use crate::raft::ProposeError;
 use crate::runner::service_name;
 use crate::wire;
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 
 /// One day: the default lifetime of a runner's token, and the longest time for which a CI job receives secrets.
 const DEFAULT_LIFETIME_MS: u64 = 86_400_000;

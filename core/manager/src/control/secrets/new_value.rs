@@ -12,10 +12,10 @@ use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
 use crate::control::plan::new_check;
-use crate::legacy;
 use crate::secret_values;
 use crate::sources;
 use crate::sources::identities::{fingerprint_variants, key_fingerprint};
+use crate::wire::legacy;
 
 /// Returns the warnings and blocking checks for rotating a secret to `new_value`.
 ///

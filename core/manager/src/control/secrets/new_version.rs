@@ -15,11 +15,11 @@ use crate::control::plan::{self, Plan};
 use crate::control::secrets::{
     check_may_change, earlier_value, find_whole_secret, new_value, obtain_value, requested_expiry, source_checks,
 };
-use crate::legacy::NeedsUpgrade;
 use crate::secret_values::{check_expiry_date, check_template, encrypt, new_value_warnings, set_expiry_command};
 use crate::sources::accounts;
 use crate::sources::identities::{self, NewValue};
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 use crate::wire::value_origin::ValueOrigin;
 
 /// The fields of a secret that a rotation needs, copied out of the state.

@@ -16,10 +16,10 @@ use crate::control::call::{Call, CallResult};
 use crate::control::monitoring::check_text;
 use crate::control::plan::{self, RetentionRule};
 use crate::control::secrets::{check_may_change, find_whole_secret};
-use crate::legacy::NeedsUpgrade;
 use crate::raft::ProposeError;
 use crate::wire::error::Failure;
 use crate::wire::hours::Hours;
+use crate::wire::legacy::NeedsUpgrade;
 
 /// Destroys old versions, with one change for each secret. If one of a secret's versions has come into use again since
 /// the plan was made, all versions of that secret stay, and the response does not list them.

@@ -12,8 +12,8 @@ use wardroom_state::model::unconfirmed_copy::{Closure, SecretValues, Unconfirmed
 use crate::control::call::{Call, CallResult};
 use crate::control::plan::WriteOff;
 use crate::control::{list, plan};
-use crate::legacy::NeedsUpgrade;
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 
 /// How many copies of secret values one request can report as erased, or tell the cluster to stop tracking. The limit
 /// keeps the request's Raft log entry small.

@@ -11,8 +11,8 @@ use wardroom_state::command::{Command, TeamChange};
 use wardroom_state::validate;
 
 use crate::control::call::{Call, CallResult};
-use crate::legacy::NeedsUpgrade;
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 
 /// Checks only the syntax of a team's name. The limit on the number of teams is left to the state machine.
 pub(super) fn check_name(name: &str) -> Result<(), Failure> {

@@ -24,13 +24,13 @@ use wardroom_api::v1;
 use wardroom_keys::Random;
 
 use crate::config::Timing;
-use crate::legacy::would_grant_vote;
 use crate::net::channel_pool::{ChannelPool, Lane};
 use crate::raft::Consensus;
 use crate::raft::stop_reason::StopReason;
 use crate::raft::transport::wire;
 use crate::raft::types::{LogId, Membership, Vote};
 use crate::status_table::ManagerStatuses;
+use crate::wire::legacy::would_grant_vote;
 
 /// The pause between two pre-votes grows with each failure, up to this multiple of its initial length.
 const PAUSE_FACTOR_MAX: u32 = 4;

@@ -9,7 +9,7 @@ use crate::secrets;
 
 /// The secret values that the task's program is presumably using. For each file, and for each value inside a template,
 /// this returns the record of the version that the program read last.
-pub fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
+pub(crate) fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
     // If wardroom restarts the service's systemd unit on changes, it stops the unit before erasing a file. So that
     // program cannot still be using the value of an erased file.
     let forgets_erased_values = restarts_unit_on_reload(view, task);
@@ -41,13 +41,13 @@ fn restarts_unit_on_reload(view: &ClusterView, task: &Task) -> bool {
 }
 
 /// The record of the version that the task's program has read most recently from the file `target`.
-pub fn version_in_use<'a>(view: &'a ClusterView, task: &Task, target: &str) -> Option<&'a FileRecord> {
+pub(crate) fn version_in_use<'a>(view: &'a ClusterView, task: &Task, target: &str) -> Option<&'a FileRecord> {
     values_in_use(view, task).into_iter().find(|file| file.target == target)
 }
 
 /// The command that restarts the service's programs, so that they read the secret again. wardroom does not run the
 /// programs of a service with the files executor, so for such a service the command only lists who has the secret.
-pub(super) fn reread_command(spec: &ServiceSpec, secret_name: &str) -> String {
+pub(crate) fn reread_command(spec: &ServiceSpec, secret_name: &str) -> String {
     match spec.executor() {
         Executor::Files => format!("wardroom secret holders {secret_name}"),
         _ => format!("wardroom service update --force {}", spec.name),
