@@ -95,6 +95,9 @@ fn parse_target_and_published(target: Option<&str>, published: Option<&str>) -> 
     if target.count() != 1 {
         return None;
     }
-    let published = published.map(|text| PortRange::parse(text)).transpose()?;
+    let published = match published {
+        Some(text) => Some(PortRange::parse(text)?),
+        None => None,
+    };
     Some((target, published))
 }
