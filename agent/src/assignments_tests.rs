@@ -1,5 +1,4 @@
 //! Tests that messages always lead from the held to the assigned state: first with examples, then with random ones.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::slice;
 

@@ -181,8 +181,6 @@ fn status_failure(status: Status) -> CallFailure {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     async fn call_one(answers: &[(&str, Option<bool>)]) -> (Result<u8, CallFailure>, Vec<String>) {

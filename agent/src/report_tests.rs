@@ -1,5 +1,4 @@
 //! Tests that every report is kept until it is acknowledged, and that the manager ends up with the latest state.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use proptest::prelude::*;
 use wardroom_api::v1::TaskState;

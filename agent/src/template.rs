@@ -226,8 +226,6 @@ fn error_line(error: &TemplateError) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_api::v1::Mount;
 
     use super::*;

@@ -287,8 +287,6 @@ fn parse_process(process: &str) -> Option<(Pid, u64)> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::process::{Command, Stdio};
 
     use wardroom_api::v1::RunSpec;

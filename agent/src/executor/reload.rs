@@ -170,8 +170,6 @@ async fn run_command(command: &[String], job: &Job, limit: Duration) -> Result<(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::os::unix::process::ExitStatusExt;
 
     use super::*;

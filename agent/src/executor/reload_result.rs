@@ -113,8 +113,6 @@ impl RunClient {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use tokio::net::UnixListener;
 
     use super::*;

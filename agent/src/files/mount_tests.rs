@@ -1,5 +1,4 @@
 //! Tests the worker's own tmpfs, which only root can mount: its options, its size limit and its removal.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -288,8 +288,6 @@ fn entries(directory: &Path) -> impl Iterator<Item = DirEntry> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::time::SystemTime;
 
     use super::*;

@@ -1,5 +1,4 @@
 //! Tests where the path of a service leads, and who may follow it.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use super::*;
 

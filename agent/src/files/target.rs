@@ -93,8 +93,6 @@ impl fmt::Display for Target {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use proptest::prelude::*;
 
     use super::*;

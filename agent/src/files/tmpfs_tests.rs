@@ -1,5 +1,4 @@
 //! Tests that files on tmpfs change in one step, stay below their directory, and are erased completely.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::ffi::OsStr;
 use std::fs;

@@ -262,8 +262,6 @@ impl Tracker {
 #[cfg(test)]
 pub(super) mod tests {
     // A failed unwrap is a failed test, and a skipped test must be visible.
-    #![allow(clippy::unwrap_used)]
-
     use super::*;
 
     pub(in crate::reads) fn inotify(callback: &ReadingCallback) -> EventThread {

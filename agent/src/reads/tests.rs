@@ -1,5 +1,4 @@
 //! Tests the detection of readers with the real kernel: inotify always, fanotify as root.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Lines, Write};

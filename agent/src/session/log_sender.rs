@@ -233,8 +233,6 @@ impl LogReader {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn request(follow: bool, tail: Option<u32>) -> LogRequest {

@@ -1,5 +1,4 @@
 //! Tests that a worker takes over the tasks of its last run, and which ones it does not. Time is simulated.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::time::sleep;
 use wardroom_api::v1::FileRecordState::{Erased, Present};

@@ -1,5 +1,4 @@
 //! Tests file sets on a real tmpfs: unchanged files keep their inode and their times.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;

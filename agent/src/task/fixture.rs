@@ -1,5 +1,4 @@
 //! Test support: one worker with files in a map and simulated workloads, and a manager that records its reports.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -1,6 +1,5 @@
 //! Tests that files are erased when their leases expire without a manager, and restored when one answers again. Time is
 //! simulated.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::time::{Instant, advance, sleep};
 use wardroom_api::v1::{FileRecordState, TaskState};

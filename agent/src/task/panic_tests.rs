@@ -1,5 +1,4 @@
 //! Tests that revocations complete and no file is left, even if tasks panic and waits are cancelled at random.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::future::poll_fn;
 use std::pin::pin;

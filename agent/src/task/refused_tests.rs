@@ -1,5 +1,4 @@
 //! Tests what happens to a running task's files when a new set cannot be published. Files and time are simulated.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::time::{Instant, timeout};
 use wardroom_api::v1::{FileRecordState, TaskState};

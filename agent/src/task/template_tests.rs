@@ -1,5 +1,4 @@
 //! Tests that the file of a template is a copy of the values that it inserts. Time is simulated.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::time::sleep;
 use wardroom_api::v1::FileRecordState::{Erased, Failed, Present};

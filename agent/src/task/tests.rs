@@ -1,5 +1,4 @@
 //! Tests the order of a task's states, files and receipts, with simulated files, workloads and time.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::time::{Instant, sleep};
 use wardroom_api::v1::{Executor, FileRecordState, RunSpec, TaskState};

@@ -200,8 +200,6 @@ pub fn check_new_passphrase(passphrase: &[u8]) -> Result<(), Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::cell::RefCell;
     use std::fs;
     use std::os::unix::fs::PermissionsExt;

@@ -135,8 +135,6 @@ pub fn to_json(value: &Value) -> Json {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use serde_json::json;
 
     use super::*;

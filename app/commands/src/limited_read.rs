@@ -29,8 +29,6 @@ pub fn read_from(reader: impl Read, limit: usize) -> io::Result<Zeroizing<Vec<u8
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

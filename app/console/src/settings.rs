@@ -235,8 +235,6 @@ pub fn show(settings: &Settings, output: &Output) -> Result<(), Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

@@ -1,5 +1,4 @@
 //! Tests that hooks create values, and that a program which another user could have changed is refused.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fs::{self, Permissions};
 use std::os::unix::fs::{PermissionsExt, symlink};

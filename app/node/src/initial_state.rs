@@ -116,8 +116,6 @@ pub fn system_actor() -> Actor {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_ca::SystemClock;
     use wardroom_keys::SeededRandom;
 

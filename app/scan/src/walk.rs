@@ -359,8 +359,6 @@ fn skip_zeros(reader: &mut impl BufRead) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use flate2::Compression;
     use flate2::write::GzEncoder;
 

@@ -229,8 +229,6 @@ fn set_on_change(grant: &mut v1::Grant, value: &str) -> Result<(), Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn grant(source: &str, target: &str) -> v1::Grant {

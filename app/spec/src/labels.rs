@@ -21,8 +21,6 @@ pub fn parse(arguments: &[String]) -> Result<BTreeMap<String, String>, Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

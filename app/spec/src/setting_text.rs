@@ -337,8 +337,6 @@ fn parse_service_mode(text: &str) -> Result<ServiceMode, SettingError> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_api::Labeled;
     use wardroom_api::v1::FailureAction;
     use wardroom_engine::settings::SETTINGS;

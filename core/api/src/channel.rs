@@ -160,8 +160,6 @@ pub fn raft(channel: Channel) -> RaftClient<Channel> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use super::*;
     use crate::call_error::CallKind;
     use crate::v1::StatusRequest;

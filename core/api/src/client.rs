@@ -167,8 +167,6 @@ fn socket_failure(path: &Path, error: &io::Error) -> ConnectFailure {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use super::*;
     use crate::call_error::CallKind;
     use crate::v1::StatusRequest;

@@ -75,8 +75,6 @@ impl Listener for BoundTcp {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;

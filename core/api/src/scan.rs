@@ -390,8 +390,6 @@ fn count_distinct_bytes(bytes: &[u8]) -> usize {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn texts(value: &str) -> Vec<String> {

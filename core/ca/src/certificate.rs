@@ -170,8 +170,6 @@ fn extensions<'a>(certificate: &'a X509Certificate<'a>) -> impl Iterator<Item = 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use proptest::prelude::*;
 
     use super::*;

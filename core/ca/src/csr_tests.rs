@@ -1,8 +1,6 @@
 //! Tests that a certificate is issued only for the key that signed the request, and that the rest of the request is
 //! ignored.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use proptest::prelude::*;
 use rcgen::{Attribute, BasicConstraints, IsCa, KeyPair, PKCS_ECDSA_P256_SHA256, SanType};
 use wardroom_keys::{SeededRandom, pem};

@@ -333,8 +333,6 @@ fn public_key_of_private_key(value: &[u8]) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use rcgen::{BasicConstraints, CertificateParams, DistinguishedName, DnType, IsCa, Issuer, date_time_ymd};
 
     use super::*;

@@ -96,8 +96,6 @@ impl Identity {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use proptest::prelude::*;
 
     use super::*;

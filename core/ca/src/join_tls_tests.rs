@@ -1,7 +1,5 @@
 //! Tests that a joining machine connects only to managers of its cluster.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use tokio::io::{AsyncReadExt, AsyncWriteExt, DuplexStream};
 use wardroom_keys::SeededRandom;
 

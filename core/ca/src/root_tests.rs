@@ -1,7 +1,5 @@
 //! Tests which certificates the root issues and refuses. Also creates the roots and nodes for this crate's other tests.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use wardroom_keys::SeededRandom;
 
 use super::*;

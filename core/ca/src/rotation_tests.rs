@@ -1,7 +1,5 @@
 //! Tests that all nodes can connect to each other at every step of a root rotation.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::tests::meet;

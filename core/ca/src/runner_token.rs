@@ -90,8 +90,6 @@ fn looks_like_address(text: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_keys::OsRandom;
 
     use super::*;

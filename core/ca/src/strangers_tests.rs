@@ -1,7 +1,5 @@
 //! Tests connections from clients without a certificate, with other TLS settings, or without TLS.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::tests::{Accepted, clock, node};

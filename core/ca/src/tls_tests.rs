@@ -1,7 +1,5 @@
 //! Tests which nodes can connect to each other, with handshakes over an in-memory stream.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use rustls::NamedGroup;
 use rustls::crypto::aws_lc_rs::sign::any_eddsa_type;
 use rustls::pki_types::PrivatePkcs8KeyDer;

@@ -160,8 +160,6 @@ impl LocalEngine {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[tokio::test]

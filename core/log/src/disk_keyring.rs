@@ -109,8 +109,6 @@ fn wipe(file: &dyn DiskFile) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a test that unwraps wrongly fails, which is its purpose
-
     use std::fs;
 
     use super::*;

@@ -317,8 +317,6 @@ impl Log {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_keys::{Keyring, MasterKey, MemKeyStore, SeededRandom};
 
     use super::*;

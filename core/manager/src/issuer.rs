@@ -113,8 +113,6 @@ pub fn to_certificate_record(info: CertificateInfo, key_fingerprint: String) -> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use std::sync::Arc;
 
     use wardroom_ca::{Clock, NodeTls, SystemClock};

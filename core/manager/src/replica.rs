@@ -323,8 +323,6 @@ impl ScanThrottle {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_state::command::{Actor, Command};
     use wardroom_state::model::ids::SecretId;
 

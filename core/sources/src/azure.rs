@@ -316,8 +316,6 @@ fn describe_error(response: &HttpResponse, subject: &str) -> SourceError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
     use crate::server_tests::{Exchange, start_server};
     use crate::{Kind, Sources};

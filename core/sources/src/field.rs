@@ -62,8 +62,6 @@ fn missing_field_error(fields: &Fields, name: &str) -> SourceError {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::pick_field;
 
     fn picked(text: &str, field: &str) -> Result<Vec<u8>, String> {

@@ -354,8 +354,6 @@ fn claim_text(claim: Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::io::ErrorKind;
 
     use aws_lc_rs::hmac;

@@ -87,8 +87,6 @@ pub(crate) async fn tunnel(proxy: &Intercept, address: &Uri) -> Result<TcpStream
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
     use tokio::net::TcpListener;
 

@@ -1,5 +1,4 @@
 //! Tests sources against a local server that sends fixed responses, based on their documentation and on users' reports.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::io::ErrorKind;
 use std::time::Duration;

@@ -120,8 +120,6 @@ fn issue_error(cause: impl Display) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::sync::Arc;
 
     use rustls::RootCertStore;

@@ -1,5 +1,4 @@
 //! Tests that the limits stop runaway templates, and do not change the result of any other template.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use gotmpl::{ToValue, tmap};
 use proptest::prelude::*;

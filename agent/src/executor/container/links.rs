@@ -193,8 +193,6 @@ fn build_archive(directories: &BTreeSet<String>, links: &BTreeMap<String, String
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

@@ -236,8 +236,6 @@ fn typed_selection() -> Selection {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

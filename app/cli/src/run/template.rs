@@ -436,8 +436,6 @@ fn to_template_map(fields: BTreeMap<String, Value>) -> Value {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn expanded(source: &str, dir: &Path) -> Result<Zeroizing<Vec<u8>>, String> {

@@ -1,5 +1,4 @@
 //! Tests the grants and variables of a run, and the spec of its service.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_api::v1;
 use wardroom_report::Exit;

@@ -90,8 +90,6 @@ fn count_unread_bytes(output: BorrowedFd<'_>) -> io::Result<usize> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::io::Write;
     use std::os::fd::AsFd;
 

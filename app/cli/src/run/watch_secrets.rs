@@ -97,8 +97,6 @@ pub fn current_file_set(dir: &Path) -> FileSet {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::os::unix::fs::symlink;
 
     use super::*;

@@ -1,5 +1,4 @@
 //! Tests which contexts are stored and refused, and that other users cannot read them.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt;

@@ -1,5 +1,4 @@
 //! Tests which cluster is selected, and which selections are refused.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_report::Exit;
 

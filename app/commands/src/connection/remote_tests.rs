@@ -1,5 +1,4 @@
 //! Tests connections with real TLS handshakes: to managers of this cluster and of another one, and to closed ports.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;

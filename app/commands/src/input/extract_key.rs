@@ -98,8 +98,6 @@ fn match_at_start(text: &[u8], kind: &CodeFormat) -> Match {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn codes(text: &str) -> Vec<String> {

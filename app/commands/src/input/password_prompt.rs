@@ -208,8 +208,6 @@ impl Line {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_report::Exit;
 
     use super::*;

@@ -159,8 +159,6 @@ fn addition_notes(value: &[u8], trim: bool) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::io::Write;
 
     use super::*;

@@ -96,8 +96,6 @@ fn link_json(link: &Link, advice: &Advice) -> Value {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_api::ClusterView;
     use wardroom_view::why::explain;
 

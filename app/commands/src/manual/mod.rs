@@ -123,8 +123,6 @@ pub fn contents() -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::collections::BTreeSet;
     use std::path::Path;
 

@@ -328,8 +328,6 @@ fn verdict(leaks: &BTreeSet<Leak>, coverage: &PassageSearch) -> Result<String, R
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

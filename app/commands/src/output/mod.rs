@@ -302,8 +302,6 @@ fn indented_json(value: &Value) -> Result<String, Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn printed(format: Format, print: impl FnOnce(&Output)) -> String {

@@ -198,8 +198,6 @@ pub fn check_runnable(plan: &v1::Plan) -> Result<(), Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

@@ -1,5 +1,4 @@
 //! Tests which managers count as finished, which are waited for, and which are named.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_view::testing;
 

@@ -1,5 +1,4 @@
 //! Tests the verdicts on rotations and revocations with small clusters.
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
 use wardroom_api::v1::{
     BackupRecord, FileRecord, FileRecordState, Monitoring, Reading, Rotation, RotationPhase, RotationProgress, Secret,

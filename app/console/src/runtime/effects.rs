@@ -201,8 +201,6 @@ async fn forward_lines(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_api::v1::Confidential;
     use wardroom_commands::output::Stage;
 

@@ -102,8 +102,6 @@ async fn list_completions(dir: &Path, prefix: &str) -> Option<Vec<String>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use super::*;
 
     #[tokio::test]

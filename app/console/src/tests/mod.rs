@@ -1,5 +1,4 @@
 //! Tests whole screens and whole changes with scripted keys, on a hand-made cluster.
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
 mod bytes;
 mod changes;

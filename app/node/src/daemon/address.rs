@@ -263,8 +263,6 @@ fn unique_address(interfaces: &[&Interface]) -> Result<Option<IpAddr>, AddressEr
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn interface(name: &str, is_hardware: bool, addresses: &[&str]) -> Interface {

@@ -27,7 +27,6 @@ pub(crate) mod state_dir;
 pub(crate) mod supervisor;
 
 #[cfg(test)]
-#[allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 mod tests;
 
 pub use run::{DaemonOptions, end_tasks, run, shutdown_signal};

@@ -246,8 +246,6 @@ pub fn cannot_use(dir: &Path, error: &io::Error) -> Report {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_ca::durable_file::replace;
     use wardroom_keys::SeededRandom;
 

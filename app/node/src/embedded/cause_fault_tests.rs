@@ -1,5 +1,4 @@
 //! Tests that the managers replace a leader that was stopped, frozen or cut off, and accept it again afterwards.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_api::{CallError, Client};
 

@@ -165,8 +165,6 @@ fn check_unused(dir: &Path) -> Result<(), Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_keys::SeededRandom;
 
     use super::*;

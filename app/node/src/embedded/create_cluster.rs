@@ -170,8 +170,6 @@ pub fn cannot_write(dir: &Path, error: &io::Error) -> Report {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_keys::{KeyringFile, SeededRandom};
 
     use super::*;

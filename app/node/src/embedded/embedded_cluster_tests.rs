@@ -1,5 +1,4 @@
 //! Tests that a cluster starts, keeps its data over a restart, and reports why it cannot start.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_api::Client;
 use wardroom_ca::{CertificateInfo, KeyStorage, ManualClock, NodeFiles, Role, SystemClock};

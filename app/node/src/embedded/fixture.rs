@@ -1,5 +1,4 @@
 //! Test support: starts embedded clusters, and waits for changes of their state.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_api::{Client, ClusterObject};
 use wardroom_ca::SystemClock;

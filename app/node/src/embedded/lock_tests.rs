@@ -1,6 +1,5 @@
 //! Tests that an embedded cluster locks and unlocks as a whole, even if a crash has left a manager under an earlier
 //! key.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::path::Path;
 use std::time::Duration;

@@ -103,8 +103,6 @@ fn remove_if_abandoned(dir: &Path) -> io::Result<()> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::path::PathBuf;
 
     use super::*;

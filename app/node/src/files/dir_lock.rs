@@ -105,8 +105,6 @@ pub fn cannot_use(dir: &Path, error: &io::Error, option: &str) -> Report {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

@@ -1,5 +1,4 @@
 //! Tests that the keyring and the node key are always saved as autolock requires, even after an interrupted change.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fs::{self, Permissions};
 

@@ -275,8 +275,6 @@ impl Service<Request<AxumBody>> for ControlRouter {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use tonic::{Code, Status};
 
     use super::*;

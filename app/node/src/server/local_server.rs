@@ -167,8 +167,6 @@ async fn connect_in_memory(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use super::*;
 
     #[test]

@@ -202,8 +202,6 @@ async fn accept_connections(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[tokio::test]

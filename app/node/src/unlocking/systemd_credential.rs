@@ -47,8 +47,6 @@ fn read_secret_file(path: &Path) -> io::Result<SecretBytes> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

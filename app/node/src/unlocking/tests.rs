@@ -1,6 +1,5 @@
 //! Tests that malformed keys, wrong keys, keys of other epochs and shares are distinguished, and that guessing is
 //! slowed down.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::sync::Arc;
 

@@ -88,8 +88,6 @@ fn make_bind_source_absolute(fields: &mut [Entry], directory: &str) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
     use crate::compose::{Problems, parse_file, to_yaml};
 

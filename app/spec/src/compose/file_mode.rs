@@ -77,8 +77,6 @@ fn is_plausible(mode: u32) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
     use crate::compose::parse_file;
 

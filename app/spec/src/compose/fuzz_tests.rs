@@ -1,5 +1,4 @@
 //! Tests that no file can cause a panic, with random bytes and random lines.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use proptest::prelude::*;
 

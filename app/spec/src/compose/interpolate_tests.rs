@@ -1,5 +1,4 @@
 //! Tests that variables are replaced as in Compose and `docker stack`.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use super::*;
 use crate::compose::parse_file;

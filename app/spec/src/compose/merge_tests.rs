@@ -1,5 +1,4 @@
 //! Tests that files are merged as Compose's specification says.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use super::*;
 use crate::compose::{parse_file, to_sorted_yaml};

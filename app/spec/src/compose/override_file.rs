@@ -107,8 +107,6 @@ fn extend_labels(original: Option<&Node>, new_labels: &BTreeMap<String, String>)
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
     use crate::compose::{Problems, parse_file};
 

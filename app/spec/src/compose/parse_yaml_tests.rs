@@ -1,6 +1,5 @@
 //! Tests that files are parsed correctly, and that errors have their location. Files that would grow without limit are
 //! refused.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use super::*;
 use crate::compose::yaml_tree::{Scalar, Value};

@@ -104,8 +104,6 @@ impl Problems {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn location(line: usize, column: usize) -> SourceLocation {

@@ -1,5 +1,4 @@
 //! Tests the names, labels, references and order of a converted stack.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use super::*;
 use crate::compose::{interpolate, merge, parse_file, read_compose};

@@ -1,5 +1,4 @@
 //! Tests that written YAML is read back unchanged.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use proptest::prelude::*;
 

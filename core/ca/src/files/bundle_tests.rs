@@ -1,7 +1,5 @@
 //! Tests that a bundle survives writing and reading, and that anything else is refused with a reason.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use std::os::unix::fs::PermissionsExt;
 
 use proptest::prelude::*;

@@ -1,7 +1,5 @@
 //! Tests that a node's files can always be loaded, even if saving them was interrupted.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use std::os::unix::fs::PermissionsExt;
 
 use super::*;

@@ -1,7 +1,5 @@
 //! Tests that a node's key changes its form without being lost, and without leaving a copy in clear.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use std::sync::{Arc, Mutex};
 
 use wardroom_keys::{Keyring, MasterKey, MemKeyStore, SeededRandom, failpoint};

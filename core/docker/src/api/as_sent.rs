@@ -146,8 +146,6 @@ fn without_unset_fields(value: &Value) -> Value {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use serde_json::json;
 
     use super::*;

@@ -343,8 +343,6 @@ impl Event {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_api::v1::{Change, Changes, Cluster, ClusterNetwork, ObjectKey, ServiceSpec, Snapshot};
 
     use super::*;

@@ -334,8 +334,6 @@ pub(crate) fn json_response(status: StatusCode, body: &Value) -> Response<Body> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     use super::*;

@@ -243,8 +243,6 @@ fn keep_run_settings(run: &mut RunSpec, old_run: &RunSpec) {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use serde_json::json;
     use wardroom_api::v1::OnChange;
 

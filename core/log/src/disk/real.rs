@@ -133,8 +133,6 @@ impl DiskFile for RealFile {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a test that unwraps wrongly fails, which is its purpose
-
     use std::os::unix::fs::PermissionsExt;
 
     use super::super::{read_file, write_file};

@@ -86,8 +86,6 @@ pub(crate) fn short_method_name(path: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_state::model::operator::OperatorRole;
 
     use super::*;

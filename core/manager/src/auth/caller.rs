@@ -253,8 +253,6 @@ fn header_value(text: &str) -> MetadataValue<Ascii> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use super::*;
 
     fn headers(actor: &str) -> HeaderMap {

@@ -1,7 +1,5 @@
 //! Tests that a backup can be read with the right key only, and that every other file gives a clear error.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use std::collections::BTreeMap;
 
 use age::secrecy::ExposeSecret;

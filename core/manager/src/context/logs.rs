@@ -283,8 +283,6 @@ fn sanitize_line(task_names: &BTreeMap<String, String>, node: &NodeId, mut line:
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use futures_util::FutureExt;
 
     use super::*;

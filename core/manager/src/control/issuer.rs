@@ -136,8 +136,6 @@ pub(super) fn complete_address(requested: &str, caller_host: &str) -> Result<Str
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use super::*;
 
     #[test]

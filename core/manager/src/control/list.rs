@@ -312,8 +312,6 @@ impl ListFilter {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_state::command::{Command, UpdateSecret};
     use wardroom_state::model::service::{Mode, OnChange};
 

@@ -156,8 +156,6 @@ fn has_suitable_node(state: &State, spec: &ServiceSpec) -> bool {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_api::v1;
     use wardroom_state::command::Command;
 

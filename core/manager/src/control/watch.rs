@@ -251,8 +251,6 @@ async fn wait_for_manager_status(managers: Option<&mut watch::Receiver<StatusTab
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use std::sync::Arc;
 
     use wardroom_ca::ManualClock;

@@ -1,7 +1,5 @@
 //! Tests that each worker receives exactly what it needs, once, and nothing of other workers.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use std::collections::BTreeSet;
 
 use wardroom_state::command::{Command, Receipt, TaskChange, UpdateSecret};

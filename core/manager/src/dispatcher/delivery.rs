@@ -60,8 +60,6 @@ pub(crate) fn build_message(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_keys::{SecretBytes, SeededRandom, TransitDecryptor, TransitOffer};
     use wardroom_state::model::ids::{TaskId, VersionId};
     use wardroom_state::model::secret::EncryptedValue;

@@ -122,8 +122,6 @@ impl AccessCheck {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_state::command::Command;
     use wardroom_state::model::node::Role;
     use wardroom_state::model::operator::OperatorRole;

@@ -214,8 +214,6 @@ impl Drop for CallAttempt {
 
 #[cfg(test)]
 pub(crate) mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_api::net::TcpNet;
     use wardroom_ca::{Clock, IssueRequest, NODE_LIFETIME, Role, Root, SystemClock};
     use wardroom_keys::OsRandom;

@@ -169,8 +169,6 @@ impl Drop for Registration {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use futures_util::FutureExt;
 
     use super::*;

@@ -91,8 +91,6 @@ fn operator_name(state: &State, id: &str) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_state::command::{Actor, Command, Proposal};
     use wardroom_state::model::node::{Certificate, Role as NodeRole};
     use wardroom_state::model::operator::Operator;

@@ -132,8 +132,6 @@ impl WrongTokens {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use futures_util::FutureExt;
     use futures_util::future::join_all;
 

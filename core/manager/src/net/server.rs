@@ -329,8 +329,6 @@ impl ConnectionAcceptor {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use tokio::sync::oneshot;
     use tokio::time::timeout;
     use wardroom_ca::SystemClock;

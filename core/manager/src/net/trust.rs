@@ -132,8 +132,6 @@ async fn close_outdated_connections(connections: Connections, replica: Replica, 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_ca::{IssueRequest, NODE_LIFETIME, Role, Root, SystemClock};
     use wardroom_keys::OsRandom;
 

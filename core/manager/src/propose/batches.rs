@@ -134,8 +134,6 @@ fn split_result(batch_result: ProposeResult, proposal_count: usize) -> Vec<Propo
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use super::*;
 
     #[test]

@@ -114,8 +114,6 @@ impl Table {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use super::*;
 
     fn proposal(text: &str) -> Arc<[u8]> {

@@ -1,7 +1,5 @@
 //! Simulates a small cluster's state and its leader, for unit tests throughout the manager.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use std::collections::BTreeMap;
 
 use wardroom_state::command::{

@@ -45,8 +45,6 @@ fn next_poll_ms(secret: &Secret, interval_ms: u64, last_requests: &LastRequests)
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_state::command::Command;
     use wardroom_state::model::ids::NodeId;
     use wardroom_state::model::rotation::{RotationCause, RotationPhase};

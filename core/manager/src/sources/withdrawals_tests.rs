@@ -1,5 +1,4 @@
 //! Tests when the leader withdraws an old credential, and what it waits for.
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
 use wardroom_state::command::{Command, CredentialChange, ReadReceipt, RetireChange, Statements, StepResult};
 use wardroom_state::model::credential::{CredentialKey, Identity, Kind, Program, Stage, Use};

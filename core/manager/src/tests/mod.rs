@@ -1,7 +1,5 @@
 //! Tests that three managers agree, and that no acknowledged write is lost when they are killed and restarted.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 mod fleet;
 mod force_new_cluster;
 mod full_disk;

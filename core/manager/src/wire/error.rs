@@ -105,8 +105,6 @@ impl From<Failure> for Status {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_api::{CallError, Cause};
     use wardroom_state::Noun;
 

@@ -126,8 +126,6 @@ fn day_index(name: &str) -> Option<usize> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use super::*;
 
     #[test]

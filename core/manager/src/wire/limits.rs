@@ -79,8 +79,6 @@ fn check_at_most(actual: usize, limit: usize, what: &str, unit: &str) -> Result<
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_state::refusal::RefusalKind;
 
     use super::*;

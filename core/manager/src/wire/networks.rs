@@ -63,8 +63,6 @@ fn find_network_settings(state: &State, name: &str) -> Option<v1::Network> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_state::command::Command;
     use wardroom_state::model::ids::ServiceId;
 

@@ -1,5 +1,4 @@
 //! Tests the check with one cluster, in which each step is broken in turn.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, FileRecordState, NodeState, Reading, RotationPhase, TaskState, VersionState};

@@ -476,8 +476,6 @@ fn unreadable_template(path: &Path, reason: &str) -> Report {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn render(files: Vec<String>, mode: &str) -> Render {

@@ -177,8 +177,6 @@ fn parse_hex_byte(digits: &[u8]) -> Option<u8> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn chain(length: u64) -> Vec<AuditRecord> {

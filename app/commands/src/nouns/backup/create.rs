@@ -129,8 +129,6 @@ fn read_passphrase(create: &BackupCreate, input: &Input) -> Result<Option<v1::Co
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::fs;
 
     use wardroom_report::Exit;

@@ -177,8 +177,6 @@ fn decode_armor(header: Vec<u8>) -> Vec<u8> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::io::Write;
 
     use wardroom_report::Exit;

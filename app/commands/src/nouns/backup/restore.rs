@@ -211,8 +211,6 @@ fn restore_warnings(answer: &v1::RestoreResponse, now_ms: i64) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

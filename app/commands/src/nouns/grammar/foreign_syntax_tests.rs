@@ -1,5 +1,4 @@
 //! Checks the table of foreign syntax against every noun, command and option of the parser.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::ffi::OsString;
 use std::sync::LazyLock;

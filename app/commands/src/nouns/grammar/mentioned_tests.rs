@@ -2,7 +2,6 @@
 //!
 //! A command line is any quoted text that starts with `wardroom `, or an unquoted `wardroom` before the name of a
 //! command.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::ffi::OsString;
 use std::fs;

@@ -1,5 +1,4 @@
 //! Generates the reference of all commands, `assets/commands.md`, from the parser, and checks that it is up to date.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fmt::Write;
 

@@ -1,5 +1,4 @@
 //! Checks the next steps for command lines that are refused before any cluster is asked.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::ffi::OsString;
 

@@ -59,8 +59,6 @@ fn without_edit_suffix(name: &str) -> &str {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
     use crate::nouns::grammar::parser;
 

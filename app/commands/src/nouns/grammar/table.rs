@@ -94,8 +94,6 @@ pub const NOUNS: &[NounHelp] = &[
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::collections::BTreeSet;
 
     use super::*;

@@ -1,5 +1,4 @@
 //! Checks how command lines are parsed, and that contradictory ones are usage errors.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use clap::FromArgMatches;
 

@@ -31,8 +31,6 @@ pub fn role_request(reference: &str, role: Role) -> v1::UpdateNodeRequest {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_report::Exit;
 
     use super::*;

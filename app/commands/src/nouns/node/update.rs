@@ -203,8 +203,6 @@ pub async fn remove(remove: &NodeRm, session: &mut Session) -> Result<(), Report
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_report::Exit;
     use wardroom_view::testing;
 

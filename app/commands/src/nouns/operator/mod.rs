@@ -465,8 +465,6 @@ fn print_result(
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn options(name: &str, out: Option<PathBuf>) -> OperatorAdd {

@@ -137,8 +137,6 @@ fn parse_identity(add: &OperatorAdd) -> Result<Option<v1::JobIdentity>, Report> 
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

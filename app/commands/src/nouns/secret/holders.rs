@@ -221,8 +221,6 @@ fn version_name(secret: &v1::Secret, number: u32) -> &str {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use serde_json::json;
 
     use wardroom_view::testing;

@@ -179,8 +179,6 @@ pub fn write_off_request(arguments: &SecretWriteOff) -> Result<v1::WriteOffCopie
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_report::Exit;
 
     use super::*;

@@ -224,8 +224,6 @@ fn shredded_line(progress: &ManagerProgress) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn progress(hostname: &str, stage: Stage) -> ManagerProgress {

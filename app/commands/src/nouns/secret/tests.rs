@@ -1,5 +1,4 @@
 //! Tests labels, references to versions, and the list of secrets.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_view::testing;
 

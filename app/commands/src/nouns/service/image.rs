@@ -259,8 +259,6 @@ mod tests {
 
 #[cfg(test)]
 mod registry_auth_tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;

@@ -307,8 +307,6 @@ mod tests {
 
 #[cfg(test)]
 mod log_range_tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_report::Exit;
 
     use super::*;

@@ -168,8 +168,6 @@ fn element_name(element: &Value) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_view::testing;
 
     use super::*;

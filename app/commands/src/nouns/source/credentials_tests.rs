@@ -1,5 +1,4 @@
 //! Tests that credentials are found where the store's own client finds them.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::fs;
 

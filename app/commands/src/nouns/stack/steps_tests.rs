@@ -1,5 +1,4 @@
 //! Tests that only missing changes are made, and that objects of other stacks are not changed.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_spec::compose::{DeployContext, convert_to_stack, parse_file, read_compose};
 use wardroom_view::testing;

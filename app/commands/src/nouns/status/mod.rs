@@ -381,8 +381,6 @@ mod tests {
 
 #[cfg(test)]
 mod raft_tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
     use crate::fixture::nodes;
 

@@ -1,5 +1,4 @@
 //! Tests the table with three managers: one is rotating its DEK, one has finished, and one is down.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_view::testing;
 

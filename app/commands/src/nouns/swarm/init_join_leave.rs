@@ -241,8 +241,6 @@ pub async fn leave(force: bool, session: &mut Session) -> Result<(), Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_report::Exit;
 
     use super::*;

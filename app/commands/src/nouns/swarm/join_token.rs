@@ -118,8 +118,6 @@ fn describe_limits(info: &v1::JoinTokenInfo, now_ms: i64) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

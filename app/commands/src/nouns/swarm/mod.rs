@@ -168,8 +168,6 @@ pub async fn step_down(to: Option<&str>, session: &mut Session) -> Result<(), Re
 
 #[cfg(test)]
 mod lock_state_tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
     use crate::fixture::nodes;
 

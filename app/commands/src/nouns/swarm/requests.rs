@@ -51,8 +51,6 @@ pub fn role(text: &str) -> Result<v1::Role, Report> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use std::time::Duration;
 
     use wardroom_report::Exit;

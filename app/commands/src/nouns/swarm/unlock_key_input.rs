@@ -173,8 +173,6 @@ fn next_line(reader: &mut dyn Read) -> io::Result<Option<SecretBytes>> {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     fn lines(text: &str) -> Vec<String> {

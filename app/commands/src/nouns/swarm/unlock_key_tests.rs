@@ -1,5 +1,4 @@
 //! Tests the checks of options, the texts for a key and for shares, the notes about other keys, and the JSON document.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_report::Exit;
 

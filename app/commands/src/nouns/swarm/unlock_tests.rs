@@ -1,5 +1,4 @@
 //! Tests the prompts, errors and exit codes of an unlock.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use tonic::Status;
 use wardroom_api::WRONG_KEY;

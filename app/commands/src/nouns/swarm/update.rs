@@ -138,8 +138,6 @@ fn required_autolock_change(cluster: &v1::Cluster, turn_on: bool) -> Option<Auto
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

@@ -1,5 +1,4 @@
 //! Tests the format of lessons, the program's own lessons, and a lesson beside the screens.
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
 mod format_1;
 mod training;

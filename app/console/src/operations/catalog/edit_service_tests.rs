@@ -1,5 +1,4 @@
 //! Tests that a service can be edited as a stack file, whatever options created it.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use clap::Parser;
 use wardroom_api::v1::{Service, ServiceSpec};

@@ -297,8 +297,6 @@ fn erase_old_text(view: &ClusterView, secrets: &Targets<'_, Secret>) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_api::v1::{Follow, Schedule, schedule};
     use wardroom_view::testing;
 

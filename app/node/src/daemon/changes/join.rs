@@ -250,8 +250,6 @@ fn admission_error(failure: CallFailure) -> Refusal {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

@@ -1,5 +1,4 @@
 //! Tests that every supported key is read, and that others are refused with their location.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use wardroom_api::v1::{self, Executor, FailureAction, MountKind, Protocol, RestartCondition, RollOrder, reload};
 

@@ -139,8 +139,6 @@ pub(super) async fn step_down(call: Call, request: v1::StepDownRequest) -> CallR
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use super::*;
 
     fn map(entries: &[(&str, &str)]) -> BTreeMap<String, String> {

@@ -1,8 +1,6 @@
 //! Tests that plans for new keys list the managers that get them, those that are down, and copies that they do not
 //! reach.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use wardroom_api::v1::{self, CheckLevel, Plan as Wire, PlanAction};
 use wardroom_state::command::{Command, NewUnlockKey};
 use wardroom_state::model::ids::SecretId;

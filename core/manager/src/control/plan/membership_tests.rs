@@ -1,7 +1,5 @@
 //! Tests that plans for nodes and roots list moved tasks, lost files and blockers.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use std::collections::BTreeMap;
 
 use wardroom_api::v1::{CheckLevel, Plan as Wire, PlanAction};

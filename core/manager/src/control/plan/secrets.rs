@@ -502,8 +502,6 @@ mod revocation_tests {
 
 #[cfg(test)]
 mod pruning_tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_api::v1;
     use wardroom_state::command::Command;
     use wardroom_state::model::rotation::RotationPhase;

@@ -1,7 +1,5 @@
 //! Tests that plans describe all effects of a change, and what blocks it.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use wardroom_api::v1::{CheckLevel, Plan as Wire, PlanAction};
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;

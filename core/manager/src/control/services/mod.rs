@@ -344,8 +344,6 @@ fn remove_grants(state: &State, spec: &mut ServiceSpec, reference: &str) -> Resu
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_state::model::service::OnChange;
 
     use super::*;

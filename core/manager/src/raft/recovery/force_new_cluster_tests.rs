@@ -1,8 +1,6 @@
 //! Interrupts a forced new cluster with a power cut at every write. The store is then either unchanged or complete, and
 //! a second attempt completes it.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use std::collections::BTreeMap;
 use std::sync::Arc;
 

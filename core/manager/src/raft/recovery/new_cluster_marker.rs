@@ -54,8 +54,6 @@ impl NewClusterMarker {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use wardroom_log_testing::MemDisk;
 
     use super::*;

@@ -322,8 +322,6 @@ pub(crate) fn snapshot_name(last_entry: Option<LogId>) -> String {
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
     use std::io;
     use std::sync::mpsc;
     use std::time::Duration;

@@ -1,7 +1,5 @@
 //! Runs openraft's own test suite on the log store and the state machine.
 
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
-
 use std::sync::Arc;
 use std::time::Duration;
 

@@ -1,6 +1,5 @@
 //! Tests database accounts against real servers, with a source that has only the privileges that the manual requires.
 //! Each kind of server starts once, and each case has its own role.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 mod mariadb;
 mod postgres;

@@ -1,5 +1,4 @@
 //! Tests which audit records are forwarded, and what is stored about them.
-#![allow(clippy::unwrap_used, reason = "a test stops at the line that fails")]
 
 use std::io::{Read, Write};
 

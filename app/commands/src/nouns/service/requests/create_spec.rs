@@ -100,8 +100,6 @@ pub fn fill_random(bytes: &mut [u8]) -> Result<(), Report> {
 
 #[cfg(test)]
 mod random_name_tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use super::*;
 
     #[test]

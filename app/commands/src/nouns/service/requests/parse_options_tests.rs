@@ -1,5 +1,4 @@
 //! Tests Docker's formats of mounts, ports and variables.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use super::*;
 

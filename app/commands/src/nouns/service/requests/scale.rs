@@ -29,8 +29,6 @@ pub fn with_replicas(spec: &v1::ServiceSpec, replicas: u32) -> Result<v1::Servic
 
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
-
     use wardroom_report::Exit;
 
     use super::*;

@@ -1,5 +1,4 @@
 //! Tests that a service that was written as a stack file is read back unchanged.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use clap::Parser;
 use wardroom_api::v1::ServiceSpec;

@@ -1,5 +1,4 @@
 //! Tests which specs the command lines of `service create` make.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use clap::FromArgMatches;
 use wardroom_api::v1::{self, Executor};

@@ -1,5 +1,4 @@
 //! Tests specs before and after a change.
-#![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 use std::collections::BTreeMap;
 
