@@ -1,5 +1,5 @@
 //! Compares the managers' clocks with the cluster's time. If they keep differing, the leader corrects the cluster's
-//! time. It moves the time forward directly, and back by proposing [`Command::SetTimeBack`].
+//! time. It moves the time forward directly, and back by proposing `Command::SetTimeBack`.
 
 use std::time::Duration;
 
