@@ -238,7 +238,7 @@ fn the_terminal_works_as_before_after_a_restart() {
     // In a process group of its own, and in that of a pipeline.
     for pipe in ["", "| cat"] {
         let site = Site::new(Worker::Daemon);
-        let script = "sleep 100 & echo $! >pid; echo up:$KEY; while read line; do echo $KEY:$line; done";
+        let script = "sleep 100 & echo $! $$ >pid; echo up:$KEY; while read line; do echo $KEY:$line; done";
         fs::write(site.path("program"), script).unwrap();
         let environment = [("WARDROOM_HOST", &*site.demo.host()), ("PS1", "$ "), ("HISTFILE", "/dev/null")];
         let mut terminal = Terminal::open(Path::new("bash"), &["--norc", "-i"], &environment, 60, 250);
@@ -255,6 +255,9 @@ fn the_terminal_works_as_before_after_a_restart() {
         terminal.shows("two:b");
         terminal.keys("\x1a");
         terminal.shows("Stopped");
+        // bash waits only for its own children. Until the program has stopped too, it could read the next key.
+        let status = format!("/proc/{}/status", site.words("pid")[1]);
+        until("the program has stopped", || fs::read_to_string(&status).ok()?.contains("State:\tT").then_some(()));
         terminal.keys("fg\nc\n");
         terminal.shows("two:c");
         terminal.keys("\x03");
