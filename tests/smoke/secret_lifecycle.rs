@@ -112,6 +112,9 @@ fn a_secret_is_created_rotated_and_revoked() {
 
 #[test]
 fn acknowledged_changes_survive_a_power_cut() {
+    if !harness::skip::tasks_or_skip("acknowledged_changes_survive_a_power_cut") {
+        return;
+    }
     let scratch = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
     let mut demo = Demo::at(&binary(), &scratch.path().join("d"), &["--empty"]);
     let first = web(&demo);
