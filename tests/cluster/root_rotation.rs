@@ -1,8 +1,11 @@
 //! Checks that a rotation of the root certificate disconnects no node, not even one that was down meanwhile, and that
 //! operators can connect with their own certificates.
 
+use std::fs::{self, File};
+
 use harness::netns::namespaces_or_skip;
-use harness::until::until;
+use harness::until::{exit_of, until};
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
 use crate::cluster::namespaces::Machines;
@@ -46,6 +49,36 @@ fn a_root_rotation_disconnects_no_node() {
         ca["retiring"].as_array()?.is_empty().then_some(())
     });
     machines.manager().feed(&["secret", "create", "afterwards", "-"], b"x").ok();
+}
+
+#[test]
+fn a_root_rotation_is_awaited_through_a_long_outage() {
+    if !namespaces_or_skip("a_root_rotation_is_awaited_through_a_long_outage") {
+        return;
+    }
+    let mut machines = Machines::alone(&["m1", "w1"]);
+    machines.init(0);
+    // With so long an interval, a suspended worker still counts as ready, and so delays the rotation.
+    machines.manager().run(&["swarm", "update", "--dispatcher-heartbeat", "1m"]).ok();
+    machines.join(1);
+    let worker = Pid::from_raw(machines.named("w1").pid().cast_signed()).unwrap();
+    kill_process(worker, Signal::STOP).unwrap();
+
+    let log = machines.dir.path().join("rotation.log");
+    let mut command = machines.manager().command(&["swarm", "ca", "--rotate", "--yes"]);
+    let file = File::create(&log).unwrap();
+    let mut rotation = command.stdout(file.try_clone().unwrap()).stderr(file).spawn().unwrap();
+    let printed = || fs::read_to_string(&log).unwrap();
+    until("the command waits for w1", || printed().contains("waiting for w1").then_some(()));
+    machines.named_mut("m1").kill();
+    kill_process(worker, Signal::CONT).unwrap();
+    until("the command reports the outage", || {
+        assert_eq!(rotation.try_wait().unwrap(), None, "{}", printed());
+        printed().contains("retrying").then_some(())
+    });
+
+    machines.named_mut("m1").start();
+    assert!(exit_of(&mut rotation).success(), "{}", printed());
 }
 
 #[test]

@@ -84,6 +84,26 @@ impl Watch {
     }
 }
 
+/// Waits like [`Watch::wait`], but keeps waiting if the change stalls or the connection is lost.
+pub async fn wait_without_deadline(
+    change: &Change,
+    index: u64,
+    command: &str,
+    session: &Session,
+    mut show: impl FnMut(&ClusterView, &Verdict),
+) -> Result<Verdict, Report> {
+    let mut watch = Watch::default();
+    loop {
+        let verdict = watch.wait(change, index, command, session, &mut show).await?;
+        if !watch.has_stalled {
+            return Ok(verdict);
+        }
+        if let Some(error) = watch.live.as_mut().and_then(|live| live.connection_error.take()) {
+            wait::note_retry(error, &session.output)?;
+        }
+    }
+}
+
 /// The state of the cluster at the end of a wait.
 pub struct FinalState {
     pub view: Box<ClusterView>,

@@ -85,12 +85,14 @@ pub struct LiveView {
     has_snapshot: bool,
     /// Whether the view is connected and up to date, and includes the change that is being waited for.
     is_current: bool,
+    /// Why the connection is lost, while it is.
+    pub(super) connection_error: Option<CallError>,
 }
 
 impl LiveView {
     pub fn new(client: &Client, kinds: &[Kind]) -> Self {
         let feed = WatchFeed::new(client.clone(), kinds).with_managers();
-        Self { feed, view: Box::default(), has_snapshot: false, is_current: false }
+        Self { feed, view: Box::default(), has_snapshot: false, is_current: false, connection_error: None }
     }
 
     pub(super) fn view(&self) -> &ClusterView {
@@ -113,7 +115,7 @@ impl LiveView {
         index: u64,
         mut observe: impl FnMut(&ClusterView) -> Observation<P, T>,
     ) -> Option<T> {
-        let Self { feed, view, has_snapshot, is_current } = self;
+        let Self { feed, view, has_snapshot, is_current, connection_error } = self;
         // Only a current view is observed: one that is connected and includes the change. A view that was current for
         // an earlier wait may not include this change yet.
         if view.index < index {
@@ -124,7 +126,11 @@ impl LiveView {
         // When to stop waiting for the next event. A view that is already current is observed at once.
         let mut wake_at = if *is_current { Instant::now() } else { give_up_at };
         loop {
-            match timeout_at(wake_at, feed.next_event()).await {
+            let event = timeout_at(wake_at, feed.next_event()).await;
+            if event.is_ok() {
+                *connection_error = None;
+            }
+            match event {
                 Ok(FeedEvent::Message(message)) => {
                     // Messages about the status of managers can arrive before the snapshot, which has the objects.
                     *has_snapshot |= matches!(message.body, Some(watch_message::Body::Snapshot(_)));
@@ -140,13 +146,16 @@ impl LiveView {
                     wake_at = Instant::now() + CATCH_UP_TIME;
                     continue;
                 }
-                Ok(FeedEvent::Lost(_)) if *is_current => {
-                    *is_current = false;
-                    wake_at = Instant::now() + RECONNECT_TIMEOUT;
+                Ok(FeedEvent::Lost(error)) => {
+                    *connection_error = Some(error);
+                    if *is_current {
+                        *is_current = false;
+                        wake_at = Instant::now() + RECONNECT_TIMEOUT;
+                    }
                 }
                 // The change did not show up in time, or the connection did not come back.
                 Err(_elapsed) if !*is_current => return None,
-                Ok(FeedEvent::Connected | FeedEvent::Lost(_)) | Err(_) => {}
+                Ok(FeedEvent::Connected) | Err(_) => {}
             }
             if !*is_current {
                 continue;
@@ -176,11 +185,19 @@ pub async fn next_message(feed: &mut WatchFeed, output: &Output) -> Result<Watch
         match feed.next_event().await {
             FeedEvent::Message(message) => return Ok(message),
             FeedEvent::Connected => {}
-            // Retrying is pointless if the operator was removed or has lost the required role.
-            FeedEvent::Lost(refused @ CallError::PermissionDenied(_)) => return Err(refused.into()),
-            FeedEvent::Lost(reason) => output.note(&format!("{reason}; retrying")),
+            FeedEvent::Lost(error) => note_retry(error, output)?,
         }
     }
+}
+
+/// Tells the user that a lost connection is retried. Fails if that is pointless, because the operator was removed or
+/// has lost the required role.
+pub(super) fn note_retry(error: CallError, output: &Output) -> Result<(), Report> {
+    if let CallError::PermissionDenied(_) = error {
+        return Err(error.into());
+    }
+    output.note(&format!("{error}; retrying"));
+    Ok(())
 }
 
 /// The error for a rotation on a Docker Swarm that was interrupted with Ctrl-C.

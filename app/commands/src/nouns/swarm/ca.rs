@@ -10,7 +10,7 @@ use wardroom_api::v1;
 use wardroom_report::Report;
 use wardroom_spec::duration;
 
-use crate::follow::change::Watch;
+use crate::follow::change::wait_without_deadline;
 use crate::output::Ask;
 use crate::output::Change;
 use crate::output::Plan;
@@ -124,11 +124,12 @@ async fn wait_for_rotation(
     let mut progress = RenewalProgress::default();
     let show = |view: &ClusterView, _: &Verdict| {
         let previous = std::mem::replace(&mut progress, RenewalProgress::of(view));
-        if !ca.quiet && progress != previous {
+        // A terminal's progress line is erased when the rotation stalls, so it is always drawn again.
+        if !ca.quiet && (progress != previous || output.is_live()) {
             output.progress(&progress.text());
         }
     };
-    let verdict = Watch::default().wait(&Change::Root, response.index, ROOT_COMMAND, session, show).await?;
+    let verdict = wait_without_deadline(&Change::Root, response.index, ROOT_COMMAND, session, show).await?;
     output.notes(&verdict.notes);
     verdict.into_result()?;
     Ok(progress)
