@@ -11,17 +11,13 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
-use tonic::Request;
-use tower::ServiceExt;
 use wardroom_api::audit;
-use wardroom_api::channel::CALL_DEADLINE;
 use wardroom_state::Feature;
 use wardroom_state::command::Command;
 
 use crate::auth::authorize::short_method_name;
-use crate::auth::caller::{COUNT_HEADER, Caller, Identity};
-use crate::net::Peer;
-use crate::net::channel_pool::Lane;
+use crate::auth::caller::{Caller, Identity};
+use crate::context::legacy;
 use crate::propose::forwarding::Proposer;
 use crate::raft::ProposeError;
 
@@ -200,7 +196,7 @@ async fn write_record(proposer: &Proposer, counter: &Counter) -> bool {
     if let Some(leader) = &other_leader
         && !proposer.local.replica.read(|state| state.supports(Feature::FORWARDED_PROPOSALS))
     {
-        return repeat_on_leader(proposer, leader, counter).await;
+        return legacy::repeat_on_leader(proposer, leader, &counter.caller, &counter.path, counter.count).await;
     }
 
     let proposer = if other_leader.is_some() { &proposer.with_forwarding() } else { proposer };
@@ -209,28 +205,6 @@ async fn write_record(proposer: &Proposer, counter: &Counter) -> bool {
     // The state machine refuses the record if the cluster has not been created yet. There is no audit log then, so a
     // refusal counts as done and is not retried.
     matches!(proposer.propose(counter.caller.actor(), command).await, Ok(_) | Err(ProposeError::Refused(_)))
-}
-
-/// Repeats a denied call on the leader on behalf of the caller, so that the leader denies and records it. Returns
-/// `false` if the leader did not answer, so that the call has to be retried.
-async fn repeat_on_leader(proposer: &Proposer, leader: &Peer, counter: &Counter) -> bool {
-    // The leader checks access before it reads the body, so the request needs only headers.
-    let mut grpc_request = counter.caller.add_forwarding_headers(Request::new(()));
-    grpc_request.metadata_mut().insert(COUNT_HEADER, counter.count.into());
-    let Ok(mut request) = http::Request::post(&counter.path).body(tonic::body::Body::empty()) else {
-        tracing::error!(path = counter.path, "cannot record denied calls of a method with an invalid path");
-        return true;
-    };
-    let (metadata, _extensions, ()) = grpc_request.into_parts();
-    *request.headers_mut() = metadata.into_headers();
-    request.headers_mut().insert(http::header::CONTENT_TYPE, http::HeaderValue::from_static("application/grpc"));
-
-    let (connection, attempt) = proposer.channels.start_attempt(leader, Lane::Urgent);
-    let is_answered = matches!(tokio::time::timeout(CALL_DEADLINE, connection.oneshot(request)).await, Ok(Ok(_)));
-    if is_answered {
-        attempt.mark_answered();
-    }
-    is_answered
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 //! A table belongs here if more than one part uses it. This directory imports none of those parts.
 
 pub(crate) mod denied_calls;
+mod legacy;
 pub(crate) mod logs;
 pub(crate) mod sessions;
 pub(crate) mod source_statuses;

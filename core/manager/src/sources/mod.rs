@@ -33,6 +33,7 @@
 pub(crate) mod accounts;
 pub(crate) mod due_secrets;
 pub(crate) mod identities;
+pub(crate) mod legacy;
 mod requests;
 pub(crate) mod scheduled_rotations;
 pub(crate) mod uses;

@@ -9,7 +9,7 @@ use crate::control::call::{Call, CallResult};
 use crate::control::cluster::key_rotation::dek_rotation_started_by;
 use crate::control::plan;
 use crate::control::secrets::{check_may_change, find_whole_secret, source_checks};
-use crate::sources::{accounts, identities, withdrawals};
+use crate::sources::{accounts, identities, legacy, withdrawals};
 use crate::wire::error::Failure;
 use crate::{sources, wire};
 
@@ -23,7 +23,7 @@ struct RevokedSecret {
     /// includes this text, so that the user knows which part succeeded.
     success_note: String,
     /// The source path of the secret's database, if this request has to disable the accounts itself instead of leaving
-    /// that to the leader. See [`accounts::database_with_untracked_accounts`].
+    /// that to the leader. See [`legacy::database_with_untracked_accounts`].
     untracked_database: Option<String>,
     /// Whether the value is already revoked, so that the call only retries the withdrawal of its credentials.
     is_retry: bool,
@@ -48,7 +48,7 @@ impl RevokedSecret {
             version_index: secret.version_index,
             success_note: format!("{}{version_suffix} is revoked", secret.name),
             untracked_database: if version.is_none() {
-                accounts::database_with_untracked_accounts(state, secret)
+                legacy::database_with_untracked_accounts(state, secret)
             } else {
                 None
             },
@@ -93,7 +93,7 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
     let dek_order = if request.shred { dek_rotation_started_by(&call, index) } else { 0 };
     // The leader disables the accounts, unless the state's format is too old to record them.
     if let Some(from) = untracked_database {
-        accounts::disable_untracked_accounts(&call, &from, &success_note).await?;
+        legacy::disable_untracked_accounts(&call, &from, &success_note).await?;
     } else if !request.follows_credentials {
         withdrawals::wait_until_withdrawn(&call, &secret, version, &success_note).await?;
     }
@@ -109,7 +109,7 @@ struct RemovedSecret {
     /// The path of the source that creates the secret's accounts or certificates, if there is one.
     source_path: Option<String>,
     /// The source path of the secret's database, if this request has to disable the accounts itself instead of leaving
-    /// that to the leader. See [`accounts::database_with_untracked_accounts`].
+    /// that to the leader. See [`legacy::database_with_untracked_accounts`].
     untracked_database: Option<String>,
 }
 
@@ -123,7 +123,7 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
             id: secret.id.clone(),
             success_note: format!("{} is removed", secret.name),
             source_path: sources::issuing_source_path(secret).map(str::to_owned),
-            untracked_database: accounts::database_with_untracked_accounts(state, secret),
+            untracked_database: legacy::database_with_untracked_accounts(state, secret),
         })
     })?;
     if let Some(from) = &source_path {
@@ -138,7 +138,7 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
     let index = call.propose_all(commands).await?;
     // The leader disables the accounts, unless the state's format is too old to record them.
     match untracked_database {
-        Some(from) => accounts::disable_untracked_accounts(&call, &from, &success_note).await?,
+        Some(from) => legacy::disable_untracked_accounts(&call, &from, &success_note).await?,
         None => withdrawals::wait_until_withdrawn(&call, &secret, None, &success_note).await?,
     }
     Ok(v1::RemoveSecretResponse { id: secret.to_string(), index })
