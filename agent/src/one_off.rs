@@ -20,7 +20,7 @@ use tokio::task::spawn_blocking;
 use tokio::time::{Duration, sleep};
 use tokio_util::sync::CancellationToken;
 use wardroom_api::v1::RunSpec;
-use wardroom_engine::objects::Created;
+use wardroom_engine::objects::{Created, Selinux};
 pub use wardroom_engine::ports::PortBinding;
 use wardroom_engine::ports::set_port_bindings;
 use wardroom_engine::{Engine as Docker, EngineError, LocalEngineError, ProgramOutput, json, percent_encode};
@@ -92,12 +92,12 @@ pub fn run_attached<'a>(
         let docker = engine.connect().await?;
         // If the request fails, assume that there is no `SELinux`. A proxy in front of Docker may allow only requests
         // about containers.
-        let needs_selinux_labels = docker.info().await.is_ok_and(|info| info.needs_selinux_labels());
+        let selinux = docker.info().await.map_or(Selinux::Off, |info| info.selinux());
         let cleanup_helper = CleanupHelper::start(engine).map_err(OneOffError::CleanupHelper)?;
 
         let attachment = one_off.attachment;
         let path = format!("/containers/create?name={}", percent_encode(one_off.name.as_deref().unwrap_or_default()));
-        let mut request = create_request(one_off, secrets_dir, needs_selinux_labels);
+        let mut request = create_request(one_off, secrets_dir, selinux);
         request["Labels"] = cleanup_helper.labels();
         let response = docker.post(&path, &request).await;
         // The environment variables in the request may hold secret values. Our allocator wipes freed memory, so drop
@@ -130,9 +130,9 @@ pub fn run_attached<'a>(
     })
 }
 
-fn create_request(one_off: OneOff, secrets_dir: PathBuf, needs_selinux_labels: bool) -> Value {
+fn create_request(one_off: OneOff, secrets_dir: PathBuf, selinux: Selinux) -> Value {
     let OneOff { run, network, ports, attachment, .. } = one_off;
-    let mut body = standalone_request(&Job { run: Arc::new(run), secrets_dir, ..Job::default() }, needs_selinux_labels);
+    let mut body = standalone_request(&Job { run: Arc::new(run), secrets_dir, ..Job::default() }, selinux);
     set_port_bindings(&mut body, ports);
     // Have Docker remove the container when it exits, in case both this process and its cleanup helper get killed.
     body["HostConfig"]["AutoRemove"] = true.into();

@@ -262,7 +262,8 @@ fn run_console_on(selection: &Selection, arguments: &Arguments) -> Result<Consol
 
     #[cfg(feature = "embedded")]
     if let EndpointKind::Embedded(_) = target.kind {
-        return own_cluster::run_own_cluster(|client, hosts_cluster| {
+        return own_cluster::run_own_cluster(|client, managers| {
+            let hosts_cluster = managers == own_cluster::Managers::InThisProcess;
             run_console(client, TuiOptions { hosts_cluster, offers_demo: hosts_cluster, ..options })
         });
     }
@@ -314,7 +315,8 @@ fn open_demo(demo: &arguments::Demo, arguments: &Arguments, lesson: Option<Opene
     };
     let options = TuiOptions { lesson, notice, ..console_options(arguments, None)? };
 
-    let console_exit = own_cluster::run_demo(demo, shared_dir.as_ref(), &output, |client, hosts_cluster| {
+    let console_exit = own_cluster::run_demo(demo, shared_dir.as_ref(), &output, |client, managers| {
+        let hosts_cluster = managers == own_cluster::Managers::InThisProcess;
         run_console(client, TuiOptions { hosts_cluster, ..options })
     })?;
     handle_console_exit(console_exit, arguments)

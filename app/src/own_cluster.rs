@@ -30,31 +30,38 @@ pub type ConsoleResult = Result<wardroom_console::Exit, Report>;
 const MANAGERS: u8 = 3;
 const WORKERS: u8 = 2;
 
+/// Where the managers of the console's cluster run.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Managers {
+    InThisProcess,
+    InOtherProcess,
+}
+
 /// Implements `wardroom`: opens the console on the user's own cluster, and starts that cluster unless it is running.
-/// `console` runs the console with a client; its second argument is true if the managers run in this process.
-pub fn run_own_cluster<F: Future<Output = ConsoleResult>>(console: impl FnOnce(Client, bool) -> F) -> ConsoleResult {
+/// `console` runs the console with a client.
+pub fn run_own_cluster<F: Future<Output = ConsoleResult>>(
+    console: impl FnOnce(Client, Managers) -> F,
+) -> ConsoleResult {
     process_hardening::lock_all_memory();
     let dir = endpoint::embedded_cluster_dir(&|name| std::env::var_os(name))?;
     let new_cluster =
         NewCluster { name: "local".to_owned(), managers: MANAGERS, workers: WORKERS, age: Duration::ZERO };
     match cluster_dir::open(&dir, &new_cluster, &OsRandom)? {
         OpenOutcome::Acquired(cluster_dir) => {
-            let (options, samples, shared_dir) = (DemoOptions::default(), None, None);
-            two_thread_runtime()?.block_on(run_with_console(cluster_dir, options, samples, shared_dir, console))
+            two_thread_runtime()?.block_on(run_with_console(cluster_dir, DemoOptions::default(), None, None, console))
         }
         OpenOutcome::Running { socket, .. } => {
-            two_thread_runtime()?.block_on(async { console(Client::unix(socket), false).await })
+            two_thread_runtime()?.block_on(async { console(Client::unix(socket), Managers::InOtherProcess).await })
         }
     }
 }
 
-/// Implements `wardroom demo`: runs a demo cluster, either headless or until the console is closed. The second argument
-/// of `console` tells whether the managers run in this process.
+/// Implements `wardroom demo`: runs a demo cluster, either headless or until the console is closed.
 pub fn run_demo<F: Future<Output = ConsoleResult>>(
     demo: &Demo,
     shared_dir: Option<&SharedDir>,
     output: &Output,
-    console: impl FnOnce(Client, bool) -> F,
+    console: impl FnOnce(Client, Managers) -> F,
 ) -> ConsoleResult {
     process_hardening::lock_all_memory();
     let age = if demo.empty { Duration::ZERO } else { DEMO_AGE };
@@ -154,7 +161,7 @@ async fn run_with_console<F: Future<Output = ConsoleResult>>(
     options: DemoOptions,
     samples: Option<DemoFiles>,
     shared_dir: Option<&SharedDir>,
-    console: impl FnOnce(Client, bool) -> F,
+    console: impl FnOnce(Client, Managers) -> F,
 ) -> ConsoleResult {
     if let Err(error) = logging::to_file(&cluster_dir.log_file()) {
         return Err(cannot_write(&cluster_dir.dir, &error));
@@ -170,7 +177,7 @@ async fn run_with_console<F: Future<Output = ConsoleResult>>(
         Ok::<EmbeddedCluster, Report>(cluster)
     });
 
-    let console = console(client, true);
+    let console = console(client, Managers::InThisProcess);
     tokio::pin!(console);
     tokio::select! {
         biased;

@@ -171,7 +171,7 @@ async fn read_file(engine: &Engine, container_id: &str, path: &str) -> Result<Se
     // The buffer is allocated at its full size, because growing it would leave copies of the value in freed memory.
     let mut stdout = Vec::with_capacity(frames.expose().len());
     let mut stderr = Vec::new();
-    let mut output = ProgramOutput::new(frames.expose(), false);
+    let mut output = ProgramOutput::framed(frames.expose());
     while let Some((is_stderr, chunk)) = output.next().await {
         let buffer = if is_stderr { &mut stderr } else { &mut stdout };
         buffer.extend_from_slice(chunk.expose());

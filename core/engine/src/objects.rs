@@ -27,11 +27,17 @@ impl Info {
         settings.any(|setting| setting.strip_prefix("name=") == Some(name))
     }
 
-    /// Whether the engine enforces `SELinux`. Containers can then read a bind-mounted directory only if the engine is
-    /// asked to relabel it.
-    pub fn needs_selinux_labels(&self) -> bool {
-        self.has_security_option("selinux")
+    pub fn selinux(&self) -> Selinux {
+        if self.has_security_option("selinux") { Selinux::Enforced } else { Selinux::Off }
     }
+}
+
+/// Whether the engine enforces `SELinux`. Containers can then read a bind-mounted directory only if the engine is asked
+/// to relabel it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Selinux {
+    Off,
+    Enforced,
 }
 
 /// The engine's membership in a Docker Swarm.

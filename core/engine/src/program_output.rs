@@ -28,6 +28,11 @@ impl<S: AsyncRead + Unpin> ProgramOutput<S> {
         Self { stream, is_terminal, unread_frame_bytes: 0, is_stderr: false }
     }
 
+    /// The output of a program that has no terminal.
+    pub fn framed(stream: S) -> Self {
+        Self::new(stream, false)
+    }
+
     /// Reads the next chunk of output, as `(is_stderr, bytes)`. Returns `None` when the stream ends or fails.
     ///
     /// The bytes are wiped when they are dropped, because they may contain a secret.

@@ -261,6 +261,13 @@ impl Snapshots {
     }
 }
 
+/// The last chunk is marked, so that a truncated snapshot is detected.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ChunkPosition {
+    Inner,
+    Last,
+}
+
 /// Cuts the plaintext of a snapshot into chunks, encrypts them and writes them to the file.
 struct SnapshotWriter<'a> {
     file: &'a dyn DiskFile,
@@ -287,7 +294,7 @@ impl<'a> SnapshotWriter<'a> {
         while !bytes.is_empty() {
             // A full chunk is encrypted only when more data follows, because the last chunk must be marked as such.
             if self.chunk.len() == CHUNK_LEN {
-                self.encrypt_chunk(false);
+                self.encrypt_chunk(ChunkPosition::Inner);
                 if self.buffer.len() >= BYTES_PER_IO {
                     self.flush()?;
                 }
@@ -302,12 +309,13 @@ impl<'a> SnapshotWriter<'a> {
 
     /// Encrypts the last chunk, and writes everything that is still buffered.
     fn finish(mut self) -> io::Result<()> {
-        self.encrypt_chunk(true);
+        self.encrypt_chunk(ChunkPosition::Last);
         self.flush()
     }
 
     /// Encrypts the current chunk into the buffer, and starts the next chunk.
-    fn encrypt_chunk(&mut self, is_last: bool) {
+    fn encrypt_chunk(&mut self, position: ChunkPosition) {
+        let is_last = position == ChunkPosition::Last;
         let ciphertext = self.cipher.encrypt_chunk(self.chunk_number, is_last, &self.header, &self.chunk);
         self.buffer.extend_from_slice(&ciphertext);
         self.chunk_number += 1;

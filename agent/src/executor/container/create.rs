@@ -5,6 +5,7 @@ use std::path::Path;
 
 use serde_json::{Value, json};
 use wardroom_api::v1::{Mount, MountKind, RunSpec};
+use wardroom_engine::objects::Selinux;
 use wardroom_engine::percent_encode;
 use wardroom_engine::ports::{PortBinding, set_port_bindings};
 use wardroom_engine::settings::{self, MOUNT, without_empty};
@@ -33,13 +34,13 @@ pub(super) fn platform(run: &RunSpec) -> &str {
 
 /// The body of the request that creates a task's container. Empty settings are left out, so that the defaults of the
 /// engine and the image apply.
-pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Value {
+pub(super) fn body(job: &Job, labels: &Labels, selinux: Selinux) -> Value {
     let run = &*job.run;
     // A container is created with only one network. It is connected to the others afterwards.
     let first_network = run.networks.first();
     let networks = first_network.map(|name| json!({ "EndpointsConfig": { name.as_str(): endpoint(job, name) } }));
     // Only the mounts that ask for an `SELinux` label have to go in `Binds`.
-    let (mounts, binds) = mounts_and_binds(job, needs_selinux_labels, |mount| !mount.relabel.is_empty());
+    let (mounts, binds) = mounts_and_binds(job, selinux, |mount| !mount.relabel.is_empty());
 
     let mut body = settings::container_request(run);
     if run.options.as_ref().is_some_and(|options| options.no_entrypoint) {
@@ -70,14 +71,14 @@ pub(super) fn body(job: &Job, labels: &Labels, needs_selinux_labels: bool) -> Va
 }
 
 /// Builds the create request for a container that belongs to no task, such as a one-off container or the self-test's.
-pub(crate) fn standalone_request(job: &Job, needs_selinux_labels: bool) -> Value {
+pub(crate) fn standalone_request(job: &Job, selinux: Selinux) -> Value {
     // The container must not have a task's labels, or a worker could remove it as a leftover.
     let placeholder_labels = Labels::new("", "");
-    let mut body = body(job, &placeholder_labels, needs_selinux_labels);
+    let mut body = body(job, &placeholder_labels, selinux);
     body["Labels"] = Value::Null;
     // Send every mount that has a source as a `Binds` entry. Only then does the engine create a missing source
     // directory, as `docker run -v` does.
-    let (mounts, binds) = mounts_and_binds(job, needs_selinux_labels, |mount| !mount.source.is_empty());
+    let (mounts, binds) = mounts_and_binds(job, selinux, |mount| !mount.source.is_empty());
     body["HostConfig"]["Mounts"] = mounts.into();
     body["HostConfig"]["Binds"] = binds.into();
     body
@@ -85,11 +86,7 @@ pub(crate) fn standalone_request(job: &Job, needs_selinux_labels: bool) -> Value
 
 /// Returns the engine's `Mounts` and `Binds` for the secrets directory and the service's mounts. `goes_in_binds`
 /// selects the mounts that need the older `Binds` syntax, which is the only one that can request an `SELinux` label.
-fn mounts_and_binds(
-    job: &Job,
-    needs_selinux_labels: bool,
-    goes_in_binds: fn(&Mount) -> bool,
-) -> (Vec<Value>, Vec<String>) {
+fn mounts_and_binds(job: &Job, selinux: Selinux, goes_in_binds: fn(&Mount) -> bool) -> (Vec<Value>, Vec<String>) {
     let mut mounts = Vec::new();
     let mut binds = Vec::new();
     for mount in &job.run.mounts {
@@ -105,7 +102,7 @@ fn mounts_and_binds(
     let is_path_taken = job.run.mounts.iter().any(|mount| Path::new(&mount.target).starts_with(CONTAINER_SECRETS_DIR));
     if !is_path_taken {
         let dir = job.secrets_dir.display().to_string();
-        if needs_selinux_labels {
+        if selinux == Selinux::Enforced {
             binds.push(format!("{dir}:{CONTAINER_SECRETS_DIR}:ro,z"));
         } else {
             let secrets = json!({ "Type": "bind", "Source": dir, "Target": CONTAINER_SECRETS_DIR, "ReadOnly": true });
@@ -159,7 +156,7 @@ mod tests {
     fn the_secrets_are_bound_read_only_and_nothing_is_logged() {
         let labels = [("wardroom.node".to_owned(), "mine".to_owned()), ("a".to_owned(), "b".to_owned())];
         let run = RunSpec { image: "busybox".into(), container_labels: labels.into(), ..RunSpec::default() };
-        let body = body(&job(run), &Labels::new("c1", "n1"), false);
+        let body = body(&job(run), &Labels::new("c1", "n1"), Selinux::Off);
         let host = &body["HostConfig"];
         let secrets =
             json!({ "Type": "bind", "Source": "/run/x/t1/secrets", "Target": "/run/secrets", "ReadOnly": true });
@@ -184,7 +181,7 @@ mod tests {
             health: Some(HealthCheck { interval_ms: 1_000, retries: 4, ..HealthCheck::default() }),
             ..RunSpec::default()
         };
-        let body = body(&job(run), &Labels::new("c1", "n1"), false);
+        let body = body(&job(run), &Labels::new("c1", "n1"), Selinux::Off);
         let port = |number: &str| json!({ "HostIp": "", "HostPort": number });
         let ports = json!({ "80/tcp": [port("8080"), port("8081")], "80/udp": [port("")] });
         assert_eq!(body["HostConfig"]["PortBindings"], ports);
@@ -211,7 +208,7 @@ mod tests {
         let names = json!(["shop_db", "tasks.shop_db", "db", "tasks.db"]);
         assert_eq!(endpoint(&job, "shop_default"), json!({ "Aliases": names }));
         assert_eq!(endpoint(&job, "host"), json!({}), "the engine has no names there");
-        let body = body(&job, &Labels::new("c1", "n1"), true);
+        let body = body(&job, &Labels::new("c1", "n1"), Selinux::Enforced);
         let host = &body["HostConfig"];
         assert_eq!((&host["OomScoreAdj"], host.get("Memory")), (&json!(-500), None));
         assert_eq!(host["LogConfig"]["Type"], "syslog");
@@ -224,8 +221,8 @@ mod tests {
         for (target, count) in [("/run//secrets/", 1), ("/run/secrets/db", 1), ("/run/secrets2", 2), ("/run", 2)] {
             let own = Mount { kind: MountKind::Volume.into(), target: target.into(), ..Mount::default() };
             let job = job(RunSpec { mounts: vec![own], ..RunSpec::default() });
-            for needs_selinux_labels in [false, true] {
-                let (mounts, binds) = mounts_and_binds(&job, needs_selinux_labels, |_| false);
+            for selinux in [Selinux::Off, Selinux::Enforced] {
+                let (mounts, binds) = mounts_and_binds(&job, selinux, |_| false);
                 assert_eq!(mounts.len() + binds.len(), count, "{target}");
             }
         }

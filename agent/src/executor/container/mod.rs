@@ -31,7 +31,7 @@ use tokio::time::{Duration, timeout};
 use wardroom_api::host_files::SWARM_MANAGER_FACT;
 use wardroom_api::v1::MountKind;
 use wardroom_docker::sync::{Owner, SwarmSync};
-use wardroom_engine::objects::Info;
+use wardroom_engine::objects::{Info, Selinux};
 use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, LocalEngineError};
 
 pub(crate) use self::create::standalone_request;
@@ -123,8 +123,8 @@ impl Containers {
 
     /// Creates and starts the container. After an error, the caller must remove it.
     async fn set_up(&self, container: &mut Container, job: &Job, absolute_paths: &[String]) -> Result<(), SetUpError> {
-        let needs_selinux_labels = self.info.get().is_some_and(Info::needs_selinux_labels);
-        container.set_up(job, &self.labels, needs_selinux_labels, absolute_paths).await
+        let selinux = self.info.get().map_or(Selinux::Off, Info::selinux);
+        container.set_up(job, &self.labels, selinux, absolute_paths).await
     }
 
     /// Turns a failed start into an error for users, with hints for the usual causes.

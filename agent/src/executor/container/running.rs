@@ -14,6 +14,7 @@ use tokio::io::AsyncRead;
 use tokio::time::{Duration, Instant, sleep, sleep_until, timeout};
 use wardroom_api::Backoff;
 use wardroom_api::v1::RunSpec;
+use wardroom_engine::objects::Selinux;
 use wardroom_engine::{
     Engine as Docker, EngineError, LocalEngine, Method, ProgramOutput, filters_query, percent_encode,
 };
@@ -113,11 +114,11 @@ impl Container {
         &mut self,
         job: &Job,
         labels: &Labels,
-        needs_selinux_labels: bool,
+        selinux: Selinux,
         absolute_paths: &[String],
     ) -> Result<(), SetUpError> {
         self.networks_in_use = networks::create_networks(&self.docker, job, labels).await?;
-        let mut body = create::body(job, labels, needs_selinux_labels);
+        let mut body = create::body(job, labels, selinux);
         // Each of the `absolute_paths` needs a symlink to its secret file. A read-only container must get these links
         // from its image. Any other gets them below, once it exists.
         if job.run.read_only && !absolute_paths.is_empty() {

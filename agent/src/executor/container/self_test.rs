@@ -7,6 +7,7 @@
 use std::sync::Arc;
 
 use wardroom_api::v1::RunSpec;
+use wardroom_engine::objects::Selinux;
 use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, Method, percent_encode};
 
 use super::create::standalone_request;
@@ -54,7 +55,7 @@ async fn create_and_read(docker: &Docker, job: &Job, name: &str, target: &str) -
     docker.request_with_headers(Method::POST, &import, Vec::new(), EMPTY_ARCHIVE.to_vec()).await?;
     let run = RunSpec { image: name.to_owned(), command: vec!["never-started".to_owned()], ..RunSpec::default() };
     let job = Job { run: Arc::new(run), ..job.clone() };
-    docker.post(&format!("/containers/create?name={name}"), &standalone_request(&job, false)).await?;
+    docker.post(&format!("/containers/create?name={name}"), &standalone_request(&job, Selinux::Off)).await?;
 
     // Go through `..data`, because `/run/secrets/TARGET` is a symlink. Docker would copy the link without reading the
     // file.

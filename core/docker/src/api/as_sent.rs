@@ -37,6 +37,9 @@ pub(super) fn save_lost_parts_in_label(spec: &mut ServiceSpec, sent: &Value) {
     }
 }
 
+/// [`spec_as_sent`] or [`spec_with_defaults`].
+pub(super) type SpecJson = fn(&ServiceSpec) -> Value;
+
 /// Returns the spec in Docker's format, as the client has sent it.
 pub(super) fn spec_as_sent(spec: &ServiceSpec) -> Value {
     let mut docker_json = to_docker_with_saved_parts(spec);

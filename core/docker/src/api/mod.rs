@@ -64,7 +64,7 @@ pub enum Access {
 
 /// Returns the JSON of a service as `GET /services/ID` returns it, with all defaults filled in.
 pub fn service_json(service: &Service) -> Value {
-    response::service(service, true, None)
+    response::service(service, as_sent::spec_with_defaults, None)
 }
 
 /// Returns the JSON of a service's spec as `GET /services/ID` returns it, with all defaults filled in.

@@ -9,7 +9,7 @@ use wardroom_api::Labeled;
 use wardroom_api::v1::{Cluster, ManagerStatus, Node, Role, RunSpec, Secret, Service, ServiceSpec, Task, TaskState};
 use wardroom_engine::json::NANOS_PER_MS;
 
-use super::as_sent::{spec_as_sent, spec_with_defaults};
+use super::as_sent::{SpecJson, spec_as_sent};
 use super::containers::Container;
 use super::spec_version;
 use crate::earlier_values::DEPLOYED_LABEL;
@@ -125,10 +125,9 @@ pub(super) struct TaskCounts {
     pub(super) complete: usize,
 }
 
-/// Returns Docker's JSON for a service. `insert_defaults` fills in the policies that the client has omitted.
-pub(super) fn service(service: &Service, insert_defaults: bool, task_counts: Option<TaskCounts>) -> Value {
+/// Returns Docker's JSON for a service. `spec_json` converts its specs, with or without the defaults.
+pub(super) fn service(service: &Service, spec_json: SpecJson, task_counts: Option<TaskCounts>) -> Value {
     let metadata = metadata(service.created_at_ms, service.updated_at_ms, *service_version_indexes(service).start());
-    let spec_json = if insert_defaults { spec_with_defaults } else { spec_as_sent };
     let spec = service.spec.as_ref().map(spec_json).unwrap_or_default();
     let endpoint = spec["EndpointSpec"].clone();
     let ports = endpoint["Ports"].clone();
@@ -280,7 +279,7 @@ mod tests {
                 version_index,
                 ..Service::default()
             };
-            service(&web, true, None)["Version"]["Index"].clone()
+            service(&web, crate::api::as_sent::spec_with_defaults, None)["Version"]["Index"].clone()
         };
         assert_eq!(version(1, UpdateState::Updating, 7), 7);
         assert_eq!(version(1, UpdateState::Completed, 8), 7);
@@ -323,7 +322,7 @@ mod tests {
         };
         let first = Task { slot: 1, generation: 3, ..Task::default() };
         let first = task(&first, job.spec.as_ref(), None);
-        let job = service(&job, false, Some(TaskCounts { running: 0, wanted: 1, complete: 1 }));
+        let job = service(&job, spec_as_sent, Some(TaskCounts { running: 0, wanted: 1, complete: 1 }));
         assert_eq!(job["JobStatus"]["JobIteration"], first["JobIteration"]);
         assert_eq!((&first["Slot"], &job["ServiceStatus"]["CompletedTasks"]), (&json!(0), &json!(1)));
     }

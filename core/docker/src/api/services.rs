@@ -19,6 +19,11 @@ use crate::objects;
 /// How many times an update is tried if the service keeps changing between reading and updating it.
 const UPDATE_ATTEMPTS_MAX: u32 = 10;
 
+/// `insertDefaults` fills in the policies that the client has omitted.
+fn requested_spec_json(request: &ApiRequest) -> as_sent::SpecJson {
+    if request.is_set("insertDefaults") { as_sent::spec_with_defaults } else { as_sent::spec_as_sent }
+}
+
 pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Client) -> ApiResult {
     // A request with registry credentials goes to the cluster over a connection of its own. That connection is closed
     // afterwards, so the credentials do not linger in the buffers of the shared one.
@@ -37,7 +42,7 @@ pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Clie
     let name = service.spec.as_ref().map(|spec| spec.name.as_str()).unwrap_or_default();
     refuse_short_id_prefix(request, reference, "service", [&service.id, name])?;
     match (request.method.as_str(), action) {
-        ("GET", []) => ok(&response::service(&service, request.is_set("insertDefaults"), None)),
+        ("GET", []) => ok(&response::service(&service, requested_spec_json(request), None)),
         ("DELETE", []) => {
             client.call(v1::RemoveServiceRequest { reference: service.id }).await?;
             ok(&Value::Null)
@@ -171,9 +176,9 @@ async fn list(request: &ApiRequest, client: &Client) -> ApiResult {
             && filters.passes_labels("label", &spec.labels)
     });
 
-    let insert_defaults = request.is_set("insertDefaults");
+    let spec_json = requested_spec_json(request);
     if !request.is_set("status") {
-        return ok(&services.iter().map(|service| response::service(service, insert_defaults, None)).collect());
+        return ok(&services.iter().map(|service| response::service(service, spec_json, None)).collect());
     }
 
     let tasks: Vec<v1::Task> = list_all(client).await?;
@@ -182,7 +187,7 @@ async fn list(request: &ApiRequest, client: &Client) -> ApiResult {
         nodes.iter().filter(|node| node.state() == v1::NodeState::Down).map(|node| &node.id).collect();
     let objects = services.iter().map(|service| {
         let task_counts = count_tasks(service, &tasks, &down_node_ids);
-        response::service(service, insert_defaults, Some(task_counts))
+        response::service(service, spec_json, Some(task_counts))
     });
     ok(&objects.collect())
 }

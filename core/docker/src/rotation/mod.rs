@@ -256,10 +256,9 @@ pub(crate) async fn store_journal(
         return Err(RotationError::TakenOver);
     }
 
-    let no_detail = "";
     match journal.phase {
-        Phase::Done => audit_log::record(engine, "rotation.done", &new_version.name, no_detail).await,
-        Phase::RolledBack => audit_log::record(engine, "rotation.rollback", &new_version.name, no_detail).await,
+        Phase::Done => audit_log::record(engine, "rotation.done", &new_version.name, "").await,
+        Phase::RolledBack => audit_log::record(engine, "rotation.rollback", &new_version.name, "").await,
         Phase::Rolling | Phase::Erasing | Phase::RollingBack => {}
     }
     Ok(())

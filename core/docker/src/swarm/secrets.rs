@@ -60,6 +60,8 @@ pub(crate) struct NewVersion<'a> {
     pub(crate) value: &'a SecretBytes,
     /// Labels to add to those that are copied from the latest version.
     pub(crate) labels: BTreeMap<String, String>,
+    /// Whether the rotation ends by deleting the version that this one replaces.
+    pub(crate) erases_old: bool,
 }
 
 /// A rotation that is ready to run: its new version and its journal are stored in Docker, but no service has been
@@ -174,9 +176,15 @@ impl Swarm {
 
         change.check_not_blocked()?;
         let value = given_or_generated_value(request.value)?;
-        let new = NewVersion { number: version, name: version_name.clone(), value: &value, labels: BTreeMap::new() };
+        let new = NewVersion {
+            number: version,
+            name: version_name.clone(),
+            value: &value,
+            labels: BTreeMap::new(),
+            erases_old: request.erase_old,
+        };
         let StartedRotation { guard, new_version, journal } =
-            self.begin_rotation(&secret, new, change.services, request.erase_old).await?;
+            self.begin_rotation(&secret, new, change.services).await?;
         let rotation_id = journal.id.clone();
         self.spawn_rotation(guard, new_version, journal);
         let index = self.refresh_and_get_index().await;
@@ -189,7 +197,6 @@ impl Swarm {
         secret: &VersionedSecret,
         new: NewVersion<'_>,
         services: Vec<RotatedService>,
-        erases_old: bool,
     ) -> CallResult<StartedRotation> {
         // The latest version is used even if it is revoked, so that a revoked secret can get a new value.
         let Some(latest) = secret.latest() else {
@@ -197,7 +204,7 @@ impl Swarm {
                 "Docker no longer has any version of the secret; create it again with `wardroom secret create`",
             ));
         };
-        let journal = new_journal(secret, latest, services, erases_old);
+        let journal = new_journal(secret, latest, services, new.erases_old);
 
         let mut labels = latest.labels().clone();
         labels.retain(|label, _| !is_internal_label(label));

@@ -132,10 +132,10 @@ impl SwarmSync {
 
         let (number, name) = first_free_version(docker, secret, secret.next_number().max(cluster_number));
         let labels = [(OWNER_LABEL.to_owned(), self.owner_label(&file.values))].into();
-        let new_version = NewVersion { number, name, value: &file.bytes, labels };
-        let services = rotated_services(docker, secret);
         // `clean_up_versions` deletes the old version later.
-        let journal = self.swarm.begin_rotation(secret, new_version, services, false).await?.journal;
+        let new_version = NewVersion { number, name, value: &file.bytes, labels, erases_old: false };
+        let services = rotated_services(docker, secret);
+        let journal = self.swarm.begin_rotation(secret, new_version, services).await?.journal;
         self.set_written_by_rotation(file, journal.id);
         Ok(SecretState::Changed)
     }

@@ -473,13 +473,14 @@ mod tests {
         check(&cluster, "31 secrets are not used by any service");
         cluster.secret("source/vault");
         let policy = |name: &str| {
-            let secret = SecretId::new(name);
-            let max_age_ms = Some(1_000);
-            let labels = None;
-            let keep_versions = None;
-            let lease_ms = None;
-            let expected = None;
-            Command::UpdateSecret(UpdateSecret { secret, labels, max_age_ms, keep_versions, lease_ms, expected })
+            Command::UpdateSecret(UpdateSecret {
+                secret: SecretId::new(name),
+                labels: None,
+                max_age_ms: Some(1_000),
+                keep_versions: None,
+                lease_ms: None,
+                expected: None,
+            })
         };
         cluster.apply(policy("alpha"));
         cluster.apply(policy("one"));

@@ -124,8 +124,7 @@ impl PeerService for PeerHandler {
 
 /// Streams the current status, and then each new one. Repeats the last status if nothing has changed for a while.
 fn status_stream(status: watch::Receiver<v1::ManagerStatus>) -> impl Stream<Item = v1::ManagerStatus> + Send {
-    let is_first = true;
-    futures_util::stream::unfold((status, is_first), |(mut status, is_first)| async move {
+    futures_util::stream::unfold((status, true), |(mut status, is_first)| async move {
         // Wait for a change, but send the status after `REPEAT_INTERVAL` even without one.
         if !is_first && let Ok(Err(_closed)) = tokio::time::timeout(REPEAT_INTERVAL, status.changed()).await {
             return None;

@@ -126,8 +126,6 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
     if legacy::ignores(transaction.state, command)? {
         return Ok(());
     }
-    // For the reports that, unlike `ReportWithSyncing`, do not list what each task is syncing into its Docker Swarm.
-    let no_syncing_lists = BTreeMap::new();
     match command {
         Command::Bootstrap { cluster, nodes } => cluster::bootstrap(transaction, cluster, nodes)?,
         Command::CreateSecret(new) => secret::create(transaction, new)?,
@@ -142,7 +140,7 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::CreateTasks { tasks } => task::create(transaction, tasks)?,
         Command::ChangeTasks { changes } => task::change(transaction, changes)?,
         Command::Report { node, tasks, receipts, inventory } => {
-            report::apply(transaction, node, tasks, receipts, *inventory, &no_syncing_lists)?;
+            report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
         }
         Command::SetNodeState { node, state, message } => node::set_state(transaction, node, *state, message)?,
         Command::SetAvailability { node, availability } => node::set_availability(transaction, node, *availability)?,
@@ -198,11 +196,11 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::Vacant(never) => match *never {},
         Command::RaiseFormat { format } => legacy::upgrade::raise_format(transaction, *format),
         Command::ReportWithReads { node, tasks, receipts, reads, inventory } => {
-            report::apply(transaction, node, tasks, receipts, *inventory, &no_syncing_lists)?;
+            report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
             report::apply_reads(transaction, node, reads);
         }
         Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms } => {
-            report::apply(transaction, node, tasks, receipts, *inventory, &no_syncing_lists)?;
+            report::apply(transaction, node, tasks, receipts, *inventory, &BTreeMap::new())?;
             report::apply_reads(transaction, node, reads);
             unconfirmed_copy::swarm::apply_reports(transaction, node, swarms);
         }

@@ -108,7 +108,7 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
         batch::collect_error(&mut errors, result)?;
     }
 
-    let Listing { table, document } = listing(import, &entries, &grants, false);
+    let Listing { table, document } = listing(import, &entries, &grants, Stage::Done);
     if session.output.is_json() {
         session.output.json(&document)?;
     } else {
@@ -160,7 +160,7 @@ fn plan(import: &ContextImport, entries: &[SwarmSecret], grants: &[v1::GrantChan
     for change in grants.iter().filter(|change| !change.add.is_empty()) {
         plan.step(PlanAction::Swap, &change.service, format!("gets {}", count(change.add.len(), "secret")));
     }
-    plan.listing = Some(listing(import, entries, grants, true));
+    plan.listing = Some(listing(import, entries, grants, Stage::Planned));
     plan
 }
 
@@ -302,8 +302,15 @@ async fn specs_by_name(session: &Session) -> Result<BTreeMap<String, v1::Service
     Ok(specs.map(|spec| (spec.name.clone(), spec)).collect())
 }
 
+/// How far an import has got.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    Planned,
+    Done,
+}
+
 /// Lists the secrets and grants of the import, as a table and as JSON.
-fn listing(import: &ContextImport, entries: &[SwarmSecret], grants: &[v1::GrantChange], is_plan: bool) -> Listing {
+fn listing(import: &ContextImport, entries: &[SwarmSecret], grants: &[v1::GrantChange], stage: Stage) -> Listing {
     let mut table = Table::new(&["ACTION", "SECRET", "DETAIL"]);
     for entry in entries {
         let action = if entry.action.is_copied() { "create" } else { "leave" };
@@ -315,5 +322,8 @@ fn listing(import: &ContextImport, entries: &[SwarmSecret], grants: &[v1::GrantC
             table.row(["grant", &grant.secret_name, &detail]);
         }
     }
-    Listing { document: json!({ "context": import.name, "plan": is_plan, "steps": table.objects() }), table }
+    Listing {
+        document: json!({ "context": import.name, "plan": stage == Stage::Planned, "steps": table.objects() }),
+        table,
+    }
 }

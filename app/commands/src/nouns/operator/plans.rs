@@ -88,8 +88,7 @@ pub async fn add(add: &OperatorAdd, session: &Session) -> Result<Plan, Report> {
         secrets: super::runner::runner_patterns(add),
         ..Default::default()
     };
-    let no_access = Access::default();
-    no_access.add_gains_and_losses(&Access::of(&session.view(KINDS).await?, &operator), &mut plan);
+    Access::default().add_gains_and_losses(&Access::of(&session.view(KINDS).await?, &operator), &mut plan);
     Ok(plan)
 }
 

@@ -132,19 +132,25 @@ fn exposed_count(opens: Opens, total: usize) -> Option<usize> {
     }
 }
 
-/// Says how many of the cluster's `total` secrets are exposed, such as `up to 3 secrets`. If `with_noun` is false, the
-/// word "secrets" is omitted, for narrow lists that have the word in the column's heading.
-fn exposure_text(opens: Opens, total: usize, with_noun: bool) -> Text {
+/// Whether the word "secrets" follows a count. Narrow lists have it in the column's heading instead.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Noun {
+    Shown,
+    Omitted,
+}
+
+/// Says how many of the cluster's `total` secrets are exposed, such as `up to 3 secrets`.
+fn exposure_text(opens: Opens, total: usize, noun: Noun) -> Text {
     let text = match opens {
         Opens::Nothing | Opens::Exactly(0) | Opens::UpTo(0) => "nothing".to_owned(),
         Opens::Unknown => "unknown".to_owned(),
         // Only current values are counted. A backup without any may still contain older ones, so 0 is not "nothing".
-        Opens::Backup(None | Some(0)) if with_noun => "all its secrets".to_owned(),
+        Opens::Backup(None | Some(0)) if noun == Noun::Shown => "all its secrets".to_owned(),
         Opens::Backup(None | Some(0)) => "all saved".to_owned(),
-        Opens::Exactly(count) | Opens::Backup(Some(count)) => format_secret_count(count, with_noun),
-        Opens::UpTo(count) => format!("up to {}", format_secret_count(count, with_noun)),
+        Opens::Exactly(count) | Opens::Backup(Some(count)) => format_secret_count(count, noun),
+        Opens::UpTo(count) => format!("up to {}", format_secret_count(count, noun)),
         Opens::Everything if total < 2 => "all".to_owned(),
-        Opens::Everything => format!("all {}", format_secret_count(total, with_noun)),
+        Opens::Everything => format!("all {}", format_secret_count(total, noun)),
     };
     let tone = exposure_tone(opens);
     let symbol = match tone {
@@ -155,8 +161,8 @@ fn exposure_text(opens: Opens, total: usize, with_noun: bool) -> Text {
     styled(format!("{symbol} {text}"), tone)
 }
 
-fn format_secret_count(count: usize, with_noun: bool) -> String {
-    if with_noun { format::count(count, "secret") } else { format::number(count) }
+fn format_secret_count(count: usize, noun: Noun) -> String {
+    if noun == Noun::Shown { format::count(count, "secret") } else { format::number(count) }
 }
 
 /// Draws a bar for how many of the cluster's `total` secrets a thief could read. It is empty if that is unknown.
@@ -175,10 +181,11 @@ fn sort_value(opens: Opens, total: usize) -> usize {
 fn table(model: &Model) -> Table<'_> {
     let total = model.screen_cache.keys.secret_count;
     let is_wide = model.size.width >= WIDE;
+    let noun = if is_wide { Noun::Shown } else { Noun::Omitted };
     let (mut columns, cells) = Columns::<Theft>::new()
         .with(Column::new("STOLEN"), |theft| plain(&theft.name))
         .with(Column::new(if is_wide { "EXPOSES" } else { "SECRETS" }), move |theft| {
-            exposure_text(theft.opens, total, is_wide).by_number(sort_value(theft.opens, total))
+            exposure_text(theft.opens, total, noun).by_number(sort_value(theft.opens, total))
         })
         .with(Column::untitled().optional(1), move |theft| {
             exposure_bar(theft.opens, total).by_number(sort_value(theft.opens, total))
@@ -227,7 +234,7 @@ fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let theft = find_theft(model, row.key)?;
     let properties = vec![
-        ("exposes", exposure_text(theft.opens, model.screen_cache.keys.secret_count, true)),
+        ("exposes", exposure_text(theft.opens, model.screen_cache.keys.secret_count, Noun::Shown)),
         ("why", plain(&theft.reason)),
         (if theft.fix.is_preventive { "to prevent it" } else { "afterwards" }, plain(theft.fix.steps)),
         ("first step", plain(theft.fix.command.as_deref().unwrap_or_default())),
