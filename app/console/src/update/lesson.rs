@@ -258,6 +258,9 @@ fn prepare_lesson(model: &mut Model) {
     model.operation = None;
     model.history = History::default();
     model.staged.clear();
+    // A lesson's texts and keys assume that nothing is hidden.
+    model.problems_only = false;
+    model.hidden_columns.clear();
     model.request_rebuild(Rebuild::Rows);
 }
 

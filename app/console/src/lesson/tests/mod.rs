@@ -9,6 +9,7 @@ use super::file::{CommandLine, Format, Outcome, read};
 use super::prepare::Request;
 use super::{LESSONS, OpenedLesson, by_number, facts};
 use crate::effect::Effect;
+use crate::model::ListId;
 use crate::model::lesson_state::LessonStage;
 use crate::msg::Msg;
 use crate::tests::play::{Play, sized};
@@ -189,6 +190,21 @@ fn learning(size: (u16, u16), text: &str) -> Play {
     crate::update::lesson::open(&mut play.model, BTreeSet::new());
     play.model.lesson_state.as_mut().unwrap().stage = LessonStage::Running;
     play
+}
+
+#[test]
+fn a_lesson_starts_with_all_rows_and_columns() {
+    // F3 opens the next lesson, and F4 starts this one again.
+    for function_key in [3, 4] {
+        let mut play = learning((120, 40), SMALL);
+        play.model.hidden_columns.insert(ListId::Secrets, vec!["VERSION".to_owned()]);
+        play.keys("4").hides("VERSION");
+        play.keys("/no_such_name<enter>!").shows("only problems");
+        press(&mut play, function_key);
+        play.keys("4").hides("only problems");
+        play.shows("db_password");
+        play.shows("VERSION");
+    }
 }
 
 #[test]
