@@ -26,6 +26,10 @@ const READ: Duration = Duration::from_millis(350);
 const BETWEEN_KEYS: Duration = Duration::from_millis(15);
 /// What a page says whenever a key came too early.
 const EARLY: &str = "press the key again";
+/// How the key bar ends while a page waits for its confirmation.
+const UNCONFIRMED: &str = "nothing has changed yet";
+/// How the key bar ends while the command of a page is running. The page ignores keys meanwhile.
+const RUNNING: &str = " sent";
 
 /// What a terminal sends for a step of a lesson.
 fn typed(step: &str) -> &str {
@@ -51,6 +55,14 @@ fn type_slowly(terminal: &mut Terminal, step: &str) {
     }
 }
 
+/// Whether the console is ready for the key after `step`. On a busy machine it may be quiet although it has not read
+/// that step yet, or still runs its command.
+fn has_handled(step: &str, before: &str, screen: &str) -> bool {
+    let is_running = screen.trim_end().ends_with(RUNNING);
+    let is_unconfirmed = step == "y" && screen.trim_end().ends_with(UNCONFIRMED);
+    screen != before && !is_running && !is_unconfirmed
+}
+
 /// Presses the keys of one goal. Returns the unlock key, if the console has shown it.
 fn press(terminal: &mut Terminal, steps: &[String]) -> Option<String> {
     let mut key = None;
@@ -62,14 +74,14 @@ fn press(terminal: &mut Terminal, steps: &[String]) -> Option<String> {
         if runs {
             until("the page accepts the key", || {
                 terminal.is_quiet_for(READ);
-                let screen = terminal.contents();
+                let screen = terminal.until(&format!("the console handles {step:?} of {steps:?}"), |screen| {
+                    screen.contains(EARLY) || has_handled(step, &before, screen)
+                });
                 let is_early = screen.contains(EARLY);
                 if is_early {
-                    terminal.keys(typed(step));
+                    terminal.press_and_await_output(typed(step));
                 }
-                // On a busy machine the console may not have read the key yet. The next ones are for the page that it
-                // opens.
-                (!is_early && screen != before).then_some(())
+                (!is_early).then_some(())
             });
         }
         let screen = terminal.contents();
