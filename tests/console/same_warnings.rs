@@ -84,3 +84,27 @@ fn an_erasure_that_a_pin_holds_up_ends_with_the_same_words() {
         says(&terminal, warning);
     }
 }
+
+#[test]
+fn turning_autolock_off_names_a_manager_that_still_needs_the_key() {
+    const LEFT: &str = "these managers will apply the change when they are back online: manager-3 is down";
+    let locked_demo = || {
+        let demo = Demo::empty(&binary());
+        demo.line("swarm update --autolock=true").ok();
+        demo
+    };
+
+    let demo = locked_demo();
+    demo.line("demo fault stop manager-3").ok();
+    let updated = demo.line("swarm update --autolock=false");
+    assert!(updated.code == 0 && updated.err.contains(LEFT), "{}", updated.err);
+
+    let demo = locked_demo();
+    let mut terminal = console(&demo);
+    demo.line("demo fault stop manager-3").ok();
+    terminal.shows("2 of 3 managers");
+    terminal.keys(":swarm update --autolock=false\r");
+    terminal.shows("Turn autolock off");
+    terminal.press_until("y", "the setting was changed");
+    says(&terminal, LEFT);
+}

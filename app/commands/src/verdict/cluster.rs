@@ -126,7 +126,8 @@ pub(super) fn unlock_key(inputs: &VerdictInputs<'_>) -> Verdict {
 pub(super) fn lock(inputs: &VerdictInputs<'_>, target: KeyTarget) -> Verdict {
     // The managers of a Docker Swarm apply the change immediately, and report no progress.
     if !Capabilities::of(inputs.view).reports_disk_keys {
-        return Verdict::done("managers now require the new unlock key");
+        let is_off = target.locks == Some(false);
+        return Verdict::done(if is_off { "autolock is off" } else { "managers now require the new unlock key" });
     }
     let (accepted, success) = match target.locks {
         Some(false) => ("the setting was changed", "no manager requires an unlock key"),

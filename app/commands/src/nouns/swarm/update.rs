@@ -79,9 +79,10 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
     }
 
     let answer = session.call(request).await?;
+    let without_lock = KeyTarget { locks: Some(false), ..KeyTarget::default() };
     match autolock_change {
         Some(AutolockChange::On) => session.output.accepted(answer.index, Change::UnlockKey),
-        Some(AutolockChange::Off) => session.output.done("autolock is off"),
+        Some(AutolockChange::Off) => session.output.accepted(answer.index, Change::Lock(without_lock)),
         None => session.output.done("updated the settings"),
     }
     session.output.line_or_json("Swarm updated.", &json!({ "index": answer.index }))?;
@@ -98,9 +99,7 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
             return Ok(());
         }
         Some(AutolockChange::On) => unlock_key::show_and_activate_new_key(session).await?,
-        Some(AutolockChange::Off) => {
-            LockChange { index: answer.index, target: KeyTarget { locks: Some(false), ..KeyTarget::default() } }
-        }
+        Some(AutolockChange::Off) => LockChange { index: answer.index, target: without_lock },
     };
     if update.detach {
         return Ok(());
