@@ -12,6 +12,7 @@ pub mod copies;
 pub mod credentials;
 pub mod due;
 pub mod environments;
+pub mod evidence;
 pub mod exposure;
 pub mod format;
 pub mod grants;
