@@ -79,7 +79,7 @@ impl AgentDependencies {
                 files: Arc::new(FilesOnly { service_paths, ..FilesOnly::default() }),
                 container: Some(Arc::new(containers)),
             },
-            reads: Watcher::Kernel,
+            reads: Watcher::Kernel(host.state_dir.as_ref().map(|dir| dir.join("readers.json"))),
         })
     }
 }
@@ -108,6 +108,8 @@ impl Agent {
         let outbox = Arc::new(Outbox::default());
         let read_outbox = Arc::clone(&outbox);
         let report_reading = move |file, reading| read_outbox.change(|ledger| ledger.record_reading(&file, reading));
+        let memory_outbox = Arc::clone(&outbox);
+        let report_memory = move |receipt| memory_outbox.change(|ledger| ledger.queue_memory_receipt(receipt));
         let shared = Shared {
             template_limiter: Arc::default(),
             files: dependencies.files,
@@ -115,7 +117,7 @@ impl Agent {
             values: Arc::default(),
             outbox,
             logs: Arc::default(),
-            reads: Reads::start(dependencies.reads, Arc::new(report_reading)),
+            reads: Reads::start(dependencies.reads, Arc::new(report_reading), Arc::new(report_memory)),
             node: Arc::new(Node { id: config.node_id.clone(), hostname: config.hostname.clone() }),
             timings: config.timings,
             restart: CancellationToken::new(),
@@ -178,6 +180,7 @@ impl Agent {
             // whatever files are left.
             let _ = timeout(grace + KILL_TIMEOUT, tasks_ended).await;
             let erasure = erase_files_at_shutdown(shared);
+            let _ = timeout(LAST_REPORT_TIMEOUT, shared.reads.flush()).await;
 
             let has_session = self.session.served_by.borrow().is_some();
             if has_session {

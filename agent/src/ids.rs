@@ -40,10 +40,18 @@ impl TaskId {
 
 /// Identifies the file that a receipt (a delivery or erasure report) is about. `task` comes first, so that the keys of
 /// one task sort together.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, serde::Serialize, serde::Deserialize)]
 pub(crate) struct ReceiptKey {
     pub(crate) task: String,
     pub(crate) secret: String,
     pub(crate) version: u32,
     pub(crate) target: String,
+}
+
+impl ReceiptKey {
+    /// The receipt that says only that programs may have the value of this file.
+    pub(crate) fn memory_receipt(&self) -> wardroom_api::v1::MemoryReceipt {
+        let Self { task: task_id, secret: secret_id, version, target } = self.clone();
+        wardroom_api::v1::MemoryReceipt { task_id, secret_id, version, target, ..Default::default() }
+    }
 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use wardroom_api::v1::{self, FileRecordState, ReadReceipt, Receipt, ReportRequest, TaskReport};
+use wardroom_api::v1::{self, FileRecordState, MemoryReceipt, ReadReceipt, Receipt, ReportRequest, TaskReport};
 
 use crate::ids::{ReceiptKey, TaskId};
 use crate::reads::Reading;
@@ -27,6 +27,8 @@ use crate::reads::Reading;
 /// How long to hold back the news that a program has read a file. Reads tend to come in bursts, and batching them into
 /// one report saves entries in the managers' Raft log.
 const READS_PAUSE: Duration = Duration::from_millis(200);
+/// How long reports wait at most to learn who has the value of an erased file. It usually takes a millisecond.
+const VERDICT_TIMEOUT: Duration = Duration::from_millis(250);
 /// The size limits of a report, chosen a little below those that the managers enforce.
 ///
 /// A manager stores each report as one Raft log entry. It refuses a report of about 1 MiB, or with more than 2000 tasks
@@ -84,6 +86,7 @@ struct Batch {
     tasks: BTreeMap<TaskId, TaskReport>,
     receipts: BTreeMap<ReceiptKey, Receipt>,
     reads: BTreeMap<ReceiptKey, Read>,
+    memory: BTreeMap<ReceiptKey, MemoryReceipt>,
 }
 
 /// Whether a task's program has read one file.
@@ -141,6 +144,8 @@ pub(crate) struct Ledger {
     /// The time at which the pending read receipts are sent in a report of their own. If another report goes out
     /// earlier, they are included in it.
     reads_due: Option<Instant>,
+    /// The erased files whose memory receipts are about to arrive, and until when reports wait for them.
+    awaited_verdicts: Option<(BTreeSet<ReceiptKey>, Instant)>,
     /// Tasks that are writing or erasing files at this moment.
     changing_tasks: BTreeSet<TaskId>,
     /// The error of the task that has failed most recently.
@@ -173,9 +178,13 @@ impl Ledger {
                     *read = Read::new(&key, Reading::Unknown);
                 }
                 self.queue_read_receipt(&key);
+                // A proof about an earlier file with this version no longer holds.
+                if self.pending.memory.get(&key).is_some_and(|receipt| receipt.released) {
+                    self.pending.memory.remove(&key);
+                }
             }
             FileRecordState::Erased => {
-                self.current.receipts.remove(&key);
+                self.note_erasure(&key);
                 self.current.reads.remove(&key);
                 // Keep an unsent "was read" report even though the file is gone. A short-lived program may read its
                 // file and exit between two reports, and the managers still need to know.
@@ -188,6 +197,42 @@ impl Ledger {
             _ => {}
         }
         self.pending.receipts.insert(key, receipt);
+    }
+
+    /// Stops listing a file. The managers may never have heard of its delivery, so tell them that programs may have it.
+    fn note_erasure(&mut self, key: &ReceiptKey) {
+        if self.current.receipts.remove(key).is_some() {
+            let receipt = self.current.memory.get(key).cloned().unwrap_or_else(|| key.memory_receipt());
+            self.pending.memory.insert(key.clone(), receipt);
+        }
+    }
+
+    /// Holds reports back until the file has a memory receipt. If its erasure were reported first, operators would be
+    /// warned of programs that do not have the value.
+    pub(crate) fn await_verdict(&mut self, key: ReceiptKey) {
+        let (keys, _) =
+            self.awaited_verdicts.get_or_insert_with(|| (BTreeSet::new(), Instant::now() + VERDICT_TIMEOUT));
+        keys.insert(key);
+    }
+
+    /// Queues who may have the value of a file in memory, or the proof that nobody has.
+    pub(crate) fn queue_memory_receipt(&mut self, receipt: MemoryReceipt) {
+        let MemoryReceipt { task_id: task, secret_id: secret, version, target, .. } = receipt.clone();
+        let key = ReceiptKey { task, secret, version, target };
+        if let Some((awaited, _)) = &mut self.awaited_verdicts {
+            awaited.remove(&key);
+        }
+        if !receipt.released {
+            if receipt.outlives_task {
+                self.current.memory.insert(key.clone(), receipt.clone());
+            }
+        } else if self.current.receipts.contains_key(&key) {
+            // The file has been written again.
+            return;
+        } else {
+            self.current.memory.remove(&key);
+        }
+        self.pending.memory.insert(key, receipt);
     }
 
     /// Records whether a file was read, and queues a read receipt if that is new information.
@@ -228,7 +273,7 @@ impl Ledger {
     /// read status, because the program may still have the value in memory.
     pub(crate) fn queue_lease_expiry(&mut self, receipt: Receipt) {
         let key = receipt_key(&receipt);
-        self.current.receipts.remove(&key);
+        self.note_erasure(&key);
         self.pending.receipts.remove(&key);
         self.pending.reads.remove(&key);
         self.urgent.insert(key, receipt);
@@ -274,6 +319,7 @@ impl Ledger {
         for (key, receipt) in &self.current.receipts {
             self.pending.receipts.entry(key.clone()).or_insert_with(|| receipt.clone());
         }
+        self.pending.memory.extend(self.current.memory.clone());
         let present_keys: Vec<ReceiptKey> = self.current.receipts.keys().cloned().collect();
         for key in present_keys {
             self.queue_read_receipt(&key);
@@ -282,10 +328,11 @@ impl Ledger {
 
     /// Returns the next report, if there is anything to send. Only one report is in flight at a time.
     fn take(&mut self, session_id: &str) -> Option<ReportRequest> {
-        if self.in_flight.is_some() {
+        let now = Instant::now();
+        self.awaited_verdicts.take_if(|(keys, due)| keys.is_empty() || *due <= now);
+        if self.in_flight.is_some() || self.awaited_verdicts.is_some() {
             return None;
         }
-        let now = Instant::now();
         let (batch, kind) = self.take_next_batch(now)?;
         let request = ReportRequest {
             session_id: session_id.to_owned(),
@@ -293,6 +340,7 @@ impl Ledger {
             receipts: batch.receipts.values().cloned().collect(),
             inventory: kind == ReportKind::Inventory,
             reads: batch.reads.values().map(|read| read.to_receipt(now)).collect(),
+            memory: batch.memory.values().cloned().collect(),
         };
         self.in_flight = Some((batch, kind));
         Some(request)
@@ -301,8 +349,10 @@ impl Ledger {
     /// Chooses what to send next: urgent receipts first, then the inventory, then all other changes.
     fn take_next_batch(&mut self, now: Instant) -> Option<(Batch, ReportKind)> {
         if !self.urgent.is_empty() {
-            let receipts = Budget::new(ITEMS_MAX).take_from(&mut self.urgent, |receipt| receipt);
-            return Some((Batch { receipts, ..Batch::default() }, ReportKind::Urgent));
+            let mut budget = Budget::new(ITEMS_MAX);
+            let memory = budget.take_from(&mut self.pending.memory, |receipt| receipt);
+            let receipts = budget.take_from(&mut self.urgent, |receipt| receipt);
+            return Some((Batch { receipts, memory, ..Batch::default() }, ReportKind::Urgent));
         }
 
         if self.inventory_pending {
@@ -317,7 +367,8 @@ impl Ledger {
             }
         }
 
-        let has_only_reads = self.pending.tasks.is_empty() && self.pending.receipts.is_empty();
+        let has_only_reads =
+            self.pending.tasks.is_empty() && self.pending.receipts.is_empty() && self.pending.memory.is_empty();
         let reads_must_wait = self.reads_due.is_some_and(|due| due > now);
         if has_only_reads && reads_must_wait {
             return None;
@@ -342,6 +393,7 @@ impl Ledger {
             self.current.receipts.iter().filter(|(key, _)| !self.pending.receipts.contains_key(*key));
         let fits = self.pending.tasks.values().all(|report| budget.try_reserve(report))
             && self.pending.receipts.values().all(|receipt| budget.try_reserve(receipt))
+            && self.pending.memory.values().all(|receipt| budget.try_reserve(receipt))
             && already_sent_receipts.all(|(_, receipt)| budget.try_reserve(receipt));
         if !fits {
             return None;
@@ -351,7 +403,7 @@ impl Ledger {
         let mut receipts = std::mem::take(&mut self.pending.receipts);
         receipts.extend(self.current.receipts.clone());
         let tasks = std::mem::take(&mut self.pending.tasks);
-        Some(Batch { tasks, receipts, reads })
+        Some(Batch { tasks, receipts, reads, memory: std::mem::take(&mut self.pending.memory) })
     }
 
     /// Takes as many queued items as fit into one ordinary report.
@@ -360,6 +412,11 @@ impl Ledger {
     /// them anyway.
     fn take_pending(&mut self) -> Batch {
         let mut budget = Budget::new(ITEMS_MAX);
+        // That programs may have a value must not arrive later than the erasure of its file.
+        let memory = budget.take_from(&mut self.pending.memory, |receipt| receipt);
+        if !self.pending.memory.is_empty() {
+            return Batch { memory, ..Batch::default() };
+        }
         let tasks = budget.take_from(&mut self.pending.tasks, |report| report);
 
         let mut receipts = BTreeMap::new();
@@ -376,7 +433,7 @@ impl Ledger {
         if self.pending.receipts.is_empty() {
             reads = budget.take_from(&mut self.pending.reads, |read| &read.receipt);
         }
-        Batch { tasks, receipts, reads }
+        Batch { tasks, receipts, reads, memory }
     }
 
     /// Takes the pending receipts that do not report a file as present, as many as fit into `budget`.
@@ -415,6 +472,11 @@ impl Ledger {
                 self.pending.receipts.entry(key).or_insert(receipt);
             }
         }
+        for (key, receipt) in batch.memory {
+            if !receipt.released || !self.current.receipts.contains_key(&key) {
+                self.pending.memory.entry(key).or_insert(receipt);
+            }
+        }
         for key in batch.reads.into_keys() {
             self.queue_read_receipt(&key);
         }
@@ -441,7 +503,7 @@ fn is_present(receipt: &Receipt) -> bool {
 
 impl Batch {
     fn is_empty(&self) -> bool {
-        self.tasks.is_empty() && self.receipts.is_empty() && self.reads.is_empty()
+        self.tasks.is_empty() && self.receipts.is_empty() && self.reads.is_empty() && self.memory.is_empty()
     }
 }
 
@@ -475,7 +537,9 @@ impl Outbox {
                 // steps, and we would neither send them nor set a timer.
                 let now = Instant::now();
                 next_report = ledger.take(session_id);
-                if ledger.reads_due.is_some_and(|due| due > now) {
+                if let Some((_, due)) = &ledger.awaited_verdicts {
+                    wake_at = Some(*due);
+                } else if ledger.reads_due.is_some_and(|due| due > now) {
                     wake_at = ledger.reads_due;
                 }
                 // Taking a report is no reason to wake anyone.

@@ -94,7 +94,7 @@ impl Runner {
                 net: Arc::new(TcpNet),
                 files: Arc::new(TmpfsFiles::new(choose_root(&node.node_id)?)),
                 executors: Executors { process: executor.clone(), files: executor, container: None },
-                reads: Watcher::Kernel,
+                reads: Watcher::Kernel(None),
             };
 
             let config = AgentConfig {

@@ -22,7 +22,7 @@ use crate::executor::shim::SECRETS_DIR;
 use crate::executor::{ContainerTest, Exit, Job, LocalEngine, Processes, SpawnError, read_in_container};
 use crate::files::{FileAccess, Files, FilesError, NewFile, RootError, Target, TargetError, TmpfsFiles, lock_root};
 use crate::ids::{SecretId, TaskId, VersionId};
-use crate::reads::{Reading, Reads, TaskReads, Watcher, check_fanotify};
+use crate::reads::{Audience, Reading, Reads, TaskReads, Watcher, check_fanotify};
 use crate::sandbox;
 
 const TARGET: &str = "self-test";
@@ -131,8 +131,12 @@ impl DeliveredFile {
         let files = TestFiles { tmpfs: TmpfsFiles::new(lock_root(&name)?) };
         let task = TaskId::new("test");
         let (sender, reading) = watch::channel(Reading::Watched);
-        let watcher = Reads::start(Watcher::Kernel, Arc::new(move |_file, reading| _ = sender.send_replace(reading)));
-        let reads = Arc::new(TaskReads::new(&watcher, &task, Kind::Process));
+        let watcher = Reads::start(
+            Watcher::Kernel(None),
+            Arc::new(move |_file, reading| _ = sender.send_replace(reading)),
+            Arc::new(drop),
+        );
+        let reads = Arc::new(TaskReads::new(&watcher, &task, Kind::Process, Audience::Task));
 
         let assigned = AssignedFile {
             target: TARGET.to_owned(),

@@ -12,6 +12,7 @@ use rustix::fd::OwnedFd;
 use rustix::process::Pid;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
+use wardroom_api::v1::{Reload, RunSpec};
 
 use super::process::exit_handle;
 use super::reload::ReloadError;
@@ -19,7 +20,7 @@ use super::reload_result::{Answer, RunClient};
 use super::{Executor, ExecutorError, Exit, Job, Running, WorkloadEvent, reload, unit};
 use crate::files::FileAccess;
 use crate::files::service_paths::{ServicePath, ServicePaths};
-use crate::reads::{TaskReads, process_start_time};
+use crate::reads::{Audience, TaskReads, process_start_time};
 use crate::sandbox;
 
 /// The environment variable that makes a task end when a given process exits. Its value is `PID:STARTED`: the process
@@ -46,6 +47,15 @@ pub struct FilesOnly {
 
 #[tonic::async_trait]
 impl Executor for FilesOnly {
+    fn audience(&self, run: &RunSpec, service: &str) -> Audience {
+        match owning_run_process(run).and_then(parse_process) {
+            Some((pid, started)) => Audience::Run(pid.as_raw_nonzero().get().unsigned_abs(), started),
+            // A runner ends together with its program.
+            None if self.runner_process.is_some() => Audience::Task,
+            None => Audience::Host { service: service.to_owned(), restarted_units: restarted_units(run).to_vec() },
+        }
+    }
+
     fn file_access(&self) -> FileAccess {
         FileAccess::Host
     }
@@ -58,7 +68,7 @@ impl Executor for FilesOnly {
     }
 
     async fn start(&self, job: &Job, _absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
-        let owning_run_process = owning_run_process(job);
+        let owning_run_process = owning_run_process(&job.run);
         let lifetime = match owning_run_process {
             Some(process) => Lifetime::of_process(process)?,
             None => Lifetime::UntilStopped,
@@ -108,7 +118,7 @@ impl FilesOnly {
     /// Returns the registry of stable per-service paths, if this task should get such a path. The temporary task of a
     /// `wardroom run` gets none.
     fn service_paths_for(&self, job: &Job) -> Option<&Arc<ServicePaths>> {
-        if owning_run_process(job).is_some() {
+        if owning_run_process(&job.run).is_some() {
             return None;
         }
         self.service_paths.as_ref()
@@ -129,11 +139,10 @@ impl FilesTask {
         self.path.as_ref().is_none_or(ServicePath::is_current)
     }
 
-    /// The systemd unit that copies this task's files when it starts, as with `LoadCredential=`. Returns `None` if the
-    /// service names no such unit, or the unit uses the files of another task.
-    fn unit_that_copies_files(&self) -> Option<&str> {
-        let unit = restarted_unit(&self.job)?;
-        self.is_current().then_some(unit)
+    /// The systemd units that copy this task's files when they start, as with `LoadCredential=`. There are none while
+    /// they use the files of another task.
+    fn units_that_copy_files(&self) -> &[String] {
+        if self.is_current() { restarted_units(&self.job.run) } else { &[] }
     }
 
     /// Stops using the service's stable path for this task. If the path pointed to this task and now moves on to
@@ -144,16 +153,16 @@ impl FilesTask {
     }
 }
 
-/// The systemd unit that the service restarts when its files change, if any.
-fn restarted_unit(job: &Job) -> Option<&str> {
-    job.run.reload.as_ref()?.restarted_unit()
+/// The systemd units that the service restarts when its files change.
+fn restarted_units(run: &RunSpec) -> &[String] {
+    run.reload.as_ref().map(Reload::restarted_units).unwrap_or_default()
 }
 
 /// Runs the service's reload hook, if it has one, which makes programs on the host read the job's files again.
 async fn run_reload_hook(job: &Job) -> Result<(), ReloadError> {
     let Some(hook) = &job.run.reload else { return Ok(()) };
-    if let Some(unit) = hook.restarted_unit() {
-        return unit::restart(unit, job).await;
+    if let units @ [_, ..] = hook.restarted_units() {
+        return unit::restart(units, job).await;
     }
     match &hook.how {
         Some(how) => reload::notify(how, job).await,
@@ -216,14 +225,12 @@ impl Running for FilesTask {
     }
 
     fn has_unit_that_copies_files(&self) -> bool {
-        self.unit_that_copies_files().is_some()
+        !self.units_that_copy_files().is_empty()
     }
 
     async fn stop_unit_that_copies_files(&mut self) -> Result<(), ExecutorError> {
-        if let Some(unit) = self.unit_that_copies_files() {
-            unit::stop(unit, &self.job).await?;
-        }
-        Ok(())
+        let stops = self.units_that_copy_files().iter().map(|unit| unit::stop(unit, &self.job));
+        Ok(futures_util::future::join_all(stops).await.into_iter().collect::<Result<(), _>>()?)
     }
 
     fn asks_run_for_reload_result(&self) -> bool {
@@ -241,7 +248,7 @@ impl Running for FilesTask {
             path.update_access()?;
         }
         // If the service has several tasks on this node, only the one whose files are in use restarts the systemd unit.
-        if restarted_unit(&self.job).is_some() && !self.is_current() {
+        if !restarted_units(&self.job.run).is_empty() && !self.is_current() {
             return Ok(());
         }
         Ok(run_reload_hook(&self.job).await?)
@@ -271,8 +278,8 @@ impl Running for FilesTask {
 
 /// Returns the process whose exit also ends this task, as `PID:STARTED` (process id and start time). Returns `None` if
 /// the task's environment does not set `FOR_PROCESS`.
-fn owning_run_process(job: &Job) -> Option<&str> {
-    job.run.env.iter().find_map(|variable| variable.strip_prefix(FOR_PROCESS)?.strip_prefix('='))
+fn owning_run_process(run: &RunSpec) -> Option<&str> {
+    run.env.iter().find_map(|variable| variable.strip_prefix(FOR_PROCESS)?.strip_prefix('='))
 }
 
 /// Parses `PID:STARTED` into the process id and the start time.
@@ -288,8 +295,6 @@ fn parse_process(process: &str) -> Option<(Pid, u64)> {
 #[cfg(test)]
 mod tests {
     use std::process::{Command, Stdio};
-
-    use wardroom_api::v1::RunSpec;
 
     use super::*;
 

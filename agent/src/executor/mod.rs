@@ -39,7 +39,7 @@ use crate::assignments::ServiceInfo;
 use crate::files::FileAccess;
 use crate::ids::TaskId;
 use crate::output::Log;
-use crate::reads::TaskReads;
+use crate::reads::{Audience, TaskReads};
 use crate::values::Value;
 
 /// The time between asking a workload to stop and killing it, unless its service sets one.
@@ -110,6 +110,11 @@ pub struct IdOffsets {
 /// Runs workloads of one kind.
 #[tonic::async_trait]
 pub trait Executor: Send + Sync {
+    /// Who reads the files of a task of `service`.
+    fn audience(&self, _run: &RunSpec, _service: &str) -> Audience {
+        Audience::Task
+    }
+
     /// How this executor's workloads reach their files, which decides who may enter the task's directory on the host.
     fn file_access(&self) -> FileAccess;
 

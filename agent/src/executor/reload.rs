@@ -72,7 +72,7 @@ pub(super) async fn notify(how: &How, job: &Job) -> Result<(), ReloadError> {
     match how {
         How::Pidfile(PidfileSignal { path, signal }) => signal_pidfile_process(path, signal)
             .map_err(|source| ReloadError::Pidfile { source, hint: HiddenDirectoryHint::new(&[path]) }),
-        How::Unit(unit) => systemctl("reload", unit, job, TIMEOUT).await,
+        How::Unit(unit) => systemctl("reload", std::slice::from_ref(unit), job, TIMEOUT).await,
         How::Command(ReloadCommand { words: command }) => {
             let result = run_command(command, job, TIMEOUT).await;
             // The program or any of its arguments may be a path that the daemon's unit hides.
@@ -81,10 +81,15 @@ pub(super) async fn notify(how: &How, job: &Job) -> Result<(), ReloadError> {
     }
 }
 
-pub(super) async fn systemctl(verb: &'static str, unit: &str, job: &Job, limit: Duration) -> Result<(), ReloadError> {
-    let command = ["systemctl", verb, "--", unit].map(ToOwned::to_owned);
+pub(super) async fn systemctl(
+    verb: &'static str,
+    units: &[String],
+    job: &Job,
+    limit: Duration,
+) -> Result<(), ReloadError> {
+    let command = [&["systemctl", verb, "--"].map(ToOwned::to_owned), units].concat();
     let result = run_command(&command, job, limit).await;
-    result.map_err(|source| ReloadError::Systemctl { verb, unit: unit.to_owned(), source })
+    result.map_err(|source| ReloadError::Systemctl { verb, unit: units.join(" "), source })
 }
 
 /// Sends `signal` to the process whose id is in the file at `path`.

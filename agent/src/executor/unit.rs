@@ -36,18 +36,18 @@ pub(crate) async fn stop_bound_units(base_dir: &Path, services: &[String]) {
 
 /// Stops the unit, and waits until it has stopped. Fails only if the unit may still be running.
 pub(super) async fn stop(unit: &str, job: &Job) -> Result<(), ReloadError> {
-    match systemctl("stop", unit, job, TIMEOUT).await {
+    match systemctl("stop", &[unit.to_owned()], job, TIMEOUT).await {
         // Stopping also fails for a unit that does not exist, but such a unit is not running either.
         Err(error) if may_be_running(unit).await => Err(error),
         _ => Ok(()),
     }
 }
 
-pub(super) async fn restart(unit: &str, job: &Job) -> Result<(), ReloadError> {
+pub(super) async fn restart(units: &[String], job: &Job) -> Result<(), ReloadError> {
     // Reset the count of starts, because systemd refuses the sixth start within ten seconds. This fails harmlessly for
     // a unit that has never started.
-    let _ = systemctl("reset-failed", unit, job, TIMEOUT).await;
-    systemctl("restart", unit, job, TIMEOUT).await
+    let _ = systemctl("reset-failed", units, job, TIMEOUT).await;
+    systemctl("restart", units, job, TIMEOUT).await
 }
 
 /// Whether the unit is running, or systemd does not answer in time. On a machine without systemd, no unit is running.

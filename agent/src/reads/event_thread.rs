@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
+use std::sync::mpsc::{Sender, channel};
 
 use parking_lot::Mutex;
 use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
@@ -10,7 +11,9 @@ use rustix::fd::{BorrowedFd, OwnedFd};
 use rustix::io::Errno;
 use tokio::time::Instant;
 
+use super::holders::Sighting;
 use super::kernel_events::{Events, QueueState, inode_id, raise_thread_priority};
+use super::memory::{Memory, Message, Watch};
 use super::processes::{ExitWatcher, ProcFs, Process, ProcessTable};
 use super::values_in_use::SavedReads;
 use super::watched_files::{FileId, Opening, Report, WatchedFiles};
@@ -43,18 +46,28 @@ struct Requests {
     /// The health checks and `exec` sessions that have ended, by name. The thread removes each name from the `Readers`
     /// that it is paired with.
     ended_exec_sessions: Vec<(Arc<Readers>, String)>,
+    /// These must not overtake the reads that the kernel has queued.
+    for_memory: Vec<Message>,
     stop: bool,
 }
 
 impl EventThread {
-    pub(super) fn start(callback: &ReadingCallback) -> io::Result<Self> {
-        Self::with(Events::open()?, callback)
+    pub(super) fn start(callback: &ReadingCallback, memory: Memory) -> io::Result<Self> {
+        Self::with(Events::open()?, callback, memory)
     }
 
-    fn with(events: Events, callback: &ReadingCallback) -> io::Result<Self> {
+    fn with(events: Events, callback: &ReadingCallback, memory: Memory) -> io::Result<Self> {
+        // Proofs need slow searches, during which this thread would miss short-lived readers.
+        let (sender, messages) = channel();
+        std::thread::Builder::new().name("memory".into()).spawn(move || memory.run(&messages))?;
         let shared = Arc::new(ThreadState {
             events,
-            tracker: Tracker { files: Mutex::default(), processes: ProcFs::default(), callback: Arc::clone(callback) },
+            tracker: Tracker {
+                files: Mutex::default(),
+                processes: ProcFs::default(),
+                callback: Arc::clone(callback),
+                memory: sender,
+            },
             wake: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
             requests: Mutex::default(),
         });
@@ -67,12 +80,32 @@ impl EventThread {
     /// `keys`: one for the file itself and, for a template, one for each secret in it.
     ///
     /// If the file cannot be watched, nothing is reported. The managers take that to mean that its readers are unknown.
-    pub(super) fn watch(&self, file: BorrowedFd<'_>, keys: Vec<ReceiptKey>, readers: &Arc<Readers>, initial: Reading) {
+    pub(super) fn watch(
+        &self,
+        file: Option<BorrowedFd<'_>>,
+        keys: Vec<ReceiptKey>,
+        readers: &Arc<Readers>,
+        initial: Reading,
+    ) {
         let tracker = &self.shared.tracker;
         // Hold the lock until the file is in `files`. Otherwise the event thread could get an event for a file that it
         // does not know yet, and would ignore it.
         let mut files = tracker.files.lock();
-        match self.shared.events.watch(file) {
+        let id = file.ok_or(Errno::BADF).and_then(|file| self.shared.events.watch(file));
+        let watch = match id {
+            Ok(id) if initial == Reading::Watched => Watch::FromTheStart(id),
+            Ok(id) => Watch::SinceAdoption(id),
+            Err(_) => Watch::Never,
+        };
+        let (at, order) = (tracker.processes.now(), std::time::Instant::now());
+        tracker.tell_memory(Message::Written {
+            keys: keys.clone(),
+            audience: readers.audience.clone(),
+            watch,
+            at,
+            order,
+        });
+        match id {
             Ok(id) => {
                 let replaced_reports = files.add(id, &keys, Arc::clone(readers), Instant::now());
                 drop(files);
@@ -90,6 +123,7 @@ impl EventThread {
         if let Events::Fanotify(_) = &self.shared.events
             && let Ok(id) = inode_id(file)
         {
+            self.shared.tracker.record_sighting(id, Opener::Program, Sighting::default());
             self.shared.tracker.record_opening(id, Opener::Program, ProcFs::find(std::process::id()));
             // The version may now count as read only once some other process exits. Wake the thread, so that it watches
             // for that exit.
@@ -109,10 +143,17 @@ impl EventThread {
 
     pub(super) fn forget(&self, key: &ReceiptKey) {
         self.shared.tracker.files.lock().forget(key);
+        self.send_after_queued_reads(Message::Erased(key.clone(), std::time::Instant::now()));
     }
 
     pub(super) fn forget_task(&self, task: &str) {
         self.shared.tracker.files.lock().forget_task(task);
+        self.send_after_queued_reads(Message::TaskEnded(task.to_owned()));
+    }
+
+    pub(super) fn send_after_queued_reads(&self, message: Message) {
+        self.shared.requests.lock().for_memory.push(message);
+        self.shared.wake_thread();
     }
 
     /// Asks the thread to mark the health check or `exec` session `name` as ended. The thread first handles the queued
@@ -167,6 +208,11 @@ impl ThreadState {
                 return;
             }
             let queue_state = self.events.read(&self.tracker);
+            if queue_state.is_ok() {
+                for message in requests.for_memory {
+                    self.tracker.tell_memory(message);
+                }
+            }
             for (readers, session) in requests.ended_exec_sessions {
                 readers.exec_sessions.lock().remove(&session);
             }
@@ -211,9 +257,20 @@ pub(super) struct Tracker {
     files: Mutex<WatchedFiles>,
     processes: ProcFs,
     callback: ReadingCallback,
+    memory: Sender<Message>,
 }
 
 impl Tracker {
+    /// If the thread of the proofs has died, no more are given.
+    fn tell_memory(&self, message: Message) {
+        let _ = self.memory.send(message);
+    }
+
+    /// Records who may have a value after a read. This also counts for a file that has just been erased.
+    pub(super) fn record_sighting(&self, id: FileId, opener: Opener, sighting: Sighting) {
+        self.tell_memory(Message::Opened(id, opener, Sighting { at: self.processes.now(), ..sighting }));
+    }
+
     pub(super) fn readers(&self, id: FileId) -> Option<Arc<Readers>> {
         self.files.lock().readers(id)
     }
@@ -248,6 +305,7 @@ impl Tracker {
     /// Reports the read status of all watched files as unknown. Called when events were lost, so that any file may have
     /// been read without our noticing.
     pub(super) fn record_lost_events(&self) {
+        self.tell_memory(Message::LostEvents);
         let keys = self.files.lock().record_lost_events();
         self.report(keys.into_iter().map(|key| (key, Reading::Unknown)));
     }
@@ -264,13 +322,16 @@ pub(super) mod tests {
     // A failed unwrap is a failed test, and a skipped test must be visible.
     use super::*;
 
-    pub(in crate::reads) fn inotify(callback: &ReadingCallback) -> EventThread {
-        EventThread::with(Events::inotify().unwrap(), callback).unwrap()
+    pub(in crate::reads) fn inotify(callback: &ReadingCallback, memory: Memory) -> EventThread {
+        EventThread::with(Events::inotify().unwrap(), callback, memory).unwrap()
     }
 
     /// Returns a watch through fanotify, or `None` without root.
-    pub(in crate::reads) fn fanotify() -> Option<impl FnOnce(&ReadingCallback) -> EventThread> {
-        wardroom_workbench::skip::root_or_skip("the tests of reads with fanotify")
-            .then_some(|callback: &ReadingCallback| EventThread::with(Events::fanotify().unwrap(), callback).unwrap())
+    pub(in crate::reads) fn fanotify() -> Option<impl FnOnce(&ReadingCallback, Memory) -> EventThread> {
+        wardroom_workbench::skip::root_or_skip("the tests of reads with fanotify").then_some(
+            |callback: &ReadingCallback, memory| {
+                EventThread::with(Events::fanotify().unwrap(), callback, memory).unwrap()
+            },
+        )
     }
 }

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering;
 use nix::sys::fanotify::{EventFFlags, Fanotify, FanotifyEvent, InitFlags, MarkFlags, MaskFlags};
 use rustix::fd::{AsFd, AsRawFd, BorrowedFd, OwnedFd};
 use rustix::fs::inotify::{self, CreateFlags, ReadFlags, Reader, WatchFlags};
-use rustix::fs::{CWD, StatVfsMountFlags, fstat, fstatvfs};
+use rustix::fs::{AtFlags, CWD, StatVfsMountFlags, StatxFlags, fstat, fstatvfs, statx};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 use thread_priority::{
@@ -22,7 +22,9 @@ use thread_priority::{
 use wardroom_api::v1::Executor as ExecutorKind;
 
 use super::event_thread::Tracker;
+use super::holders::Sighting;
 use super::processes::{ProcFs, opener_in_container};
+use super::units::Unit;
 use super::watched_files::FileId;
 use super::{Opener, Readers};
 
@@ -31,6 +33,8 @@ use super::{Opener, Readers};
 const PROGRAM_MOUNT_FLAGS: StatVfsMountFlags = StatVfsMountFlags::RDONLY.union(StatVfsMountFlags::NODIRATIME);
 /// The size of the buffer for inotify, which holds a thousand events without file names.
 const BUFFER_BYTES: usize = 16 * 1024;
+/// A read of fanotify that returns fewer events than this has emptied the queue. Its buffer holds 170.
+const FULL_BATCH: usize = 100;
 
 /// The result of reading the kernel's queue of events.
 pub(super) enum QueueState {
@@ -125,7 +129,7 @@ fn read_fanotify(fanotify: &Fanotify, tracker: &Tracker) -> Result<QueueState, E
                 for event in &events {
                     is_any_new |= record_fanotify_event(event, tracker);
                 }
-                if !is_any_new && !events.is_empty() {
+                if !is_any_new && (1..FULL_BATCH).contains(&events.len()) {
                     return Ok(QueueState::Repeating);
                 }
             }
@@ -147,13 +151,23 @@ fn record_fanotify_event(event: &FanotifyEvent, tracker: &Tracker) -> bool {
         return true;
     };
     let Ok(id) = inode_id(file) else { return false };
-    let Some(readers) = tracker.readers(id) else { return false };
+
     let pid = event.pid().unsigned_abs();
     if pid == std::process::id() {
         return true;
     }
-    let opener = identify_opener(&readers, file, pid);
-    tracker.record_opening(id, opener, ProcFs::find(pid))
+    let readers = tracker.readers(id);
+    let is_on_host = readers.as_ref().is_none_or(|readers| readers.executor == ExecutorKind::Files);
+    let unit = if is_on_host { Unit::of_process(pid) } else { None };
+    let opener = readers.as_ref().map_or(Opener::Unsure, |readers| identify_opener(readers, file, pid));
+    let process = ProcFs::find(pid);
+    tracker.record_sighting(id, opener, Sighting { process, unit, mount: mount_id(file), ..Sighting::default() });
+    readers.is_some() && tracker.record_opening(id, opener, process)
+}
+
+fn mount_id(file: BorrowedFd<'_>) -> Option<u64> {
+    let status = statx(file, "", AtFlags::EMPTY_PATH, StatxFlags::MNT_ID).ok()?;
+    (status.stx_mask & StatxFlags::MNT_ID.bits() != 0).then_some(status.stx_mnt_id)
 }
 
 pub(super) fn inode_id(file: BorrowedFd<'_>) -> Result<FileId, Errno> {
@@ -189,6 +203,7 @@ fn read_inotify(inotify: &OwnedFd, tracker: &Tracker) -> Result<QueueState, Errn
             Ok(event) if event.events().contains(ReadFlags::QUEUE_OVERFLOW) => tracker.record_lost_events(),
             Ok(event) if event.events().intersects(ReadFlags::ACCESS | ReadFlags::CLOSE_NOWRITE) => {
                 // Inotify does not say which process has caused an event.
+                tracker.record_sighting(FileId::Watch(event.wd()), Opener::Unsure, Sighting::default());
                 let is_new = tracker.record_opening(FileId::Watch(event.wd()), Opener::Unsure, None);
                 if !is_new {
                     state = QueueState::Repeating;

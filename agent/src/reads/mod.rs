@@ -21,14 +21,20 @@
 //! If the reader cannot be determined, or the kernel has dropped events, the reading is reported as unknown rather than
 //! guessed. So is that of an adopted file, which nobody watched while the worker was down. Neither readers nor
 //! deliveries ever wait for the watch.
+//!
+//! These readings decide about restarts. That an old value is unused needs a proof, which `memory` gives.
 
 mod event_thread;
+mod holders;
 mod kernel_events;
+mod memory;
 mod processes;
+mod units;
 mod values_in_use;
 mod watched_files;
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 
@@ -39,9 +45,13 @@ use rustix::process::geteuid;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use wardroom_api::v1::Executor as ExecutorKind;
+use wardroom_api::v1::MemoryReceipt;
 
 use self::event_thread::EventThread;
 use self::kernel_events::Events;
+pub use self::memory::Audience;
+use self::memory::{Memory, MemoryCallback, Message};
+pub(crate) use self::processes::boot_id;
 pub use self::processes::process_start_time;
 pub(crate) use self::values_in_use::SavedReads;
 use crate::assignments::AssignedFile;
@@ -59,11 +69,13 @@ pub(crate) enum Reading {
 }
 
 /// How the readers of a worker's files are detected.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Watcher {
     #[default]
     Disabled,
-    Kernel,
+    /// With the file in which the readers are saved for the next run of the worker, if it has one.
+    Kernel(Option<PathBuf>),
+
     /// For simulated workers in tests. Every file is reported as read as soon as it is written.
     Simulated,
 }
@@ -85,17 +97,26 @@ pub(crate) enum Reads {
     #[default]
     Disabled,
     Kernel(EventThread),
-    Simulated(ReadingCallback),
+    Simulated(ReadingCallback, MemoryCallback),
 }
 
 impl Reads {
+    /// Waits until all proofs so far are reported, and the readers are saved for the next run of the worker.
+    pub(crate) async fn flush(&self) {
+        if let Self::Kernel(thread) = self {
+            let (done, is_done) = tokio::sync::oneshot::channel();
+            thread.send_after_queued_reads(Message::Flush(done));
+            let _ = is_done.await;
+        }
+    }
+
     /// Starts detecting reads, and passes each result to `callback`. If the kernel refuses, this logs a warning and
     /// returns `Disabled`.
-    pub(crate) fn start(watcher: Watcher, callback: ReadingCallback) -> Arc<Self> {
+    pub(crate) fn start(watcher: Watcher, callback: ReadingCallback, on_memory: MemoryCallback) -> Arc<Self> {
         Arc::new(match watcher {
             Watcher::Disabled => Self::Disabled,
-            Watcher::Simulated => Self::Simulated(callback),
-            Watcher::Kernel => match EventThread::start(&callback) {
+            Watcher::Simulated => Self::Simulated(callback, on_memory),
+            Watcher::Kernel(path) => match EventThread::start(&callback, Memory::load(path, on_memory)) {
                 Ok(thread) => Self::Kernel(thread),
                 Err(error) => {
                     tracing::warn!(%error, "cannot track which programs read their secrets");
@@ -115,8 +136,8 @@ pub struct TaskReads {
 }
 
 impl TaskReads {
-    pub(crate) fn new(worker_reads: &Arc<Reads>, task: &TaskId, executor: ExecutorKind) -> Self {
-        let readers = Arc::new(Readers { executor, ..Readers::default() });
+    pub(crate) fn new(worker_reads: &Arc<Reads>, task: &TaskId, executor: ExecutorKind, audience: Audience) -> Self {
+        let readers = Arc::new(Readers { executor, audience, ..Readers::default() });
         Self { worker_reads: Arc::clone(worker_reads), task: task.to_string(), readers }
     }
 
@@ -164,14 +185,14 @@ impl TaskReads {
         }
         let mut keys = vec![self.key(file)];
         keys.extend(inputs.iter().map(|input| self.key(&input.inserted_into(file))));
-        match (&*self.worker_reads, handle) {
-            (Reads::Simulated(callback), _) => {
+        match &*self.worker_reads {
+            Reads::Simulated(callback, _) => {
                 for key in keys {
                     callback(key, Reading::Read(Instant::now()));
                 }
             }
-            (Reads::Kernel(thread), Some(handle)) => thread.watch(handle, keys, &self.readers, initial),
-            (Reads::Kernel(_), None) | (Reads::Disabled, _) => {}
+            Reads::Kernel(thread) => thread.watch(handle, keys, &self.readers, initial),
+            Reads::Disabled => {}
         }
     }
 
@@ -190,10 +211,26 @@ impl TaskReads {
         self.readers.first_process.store(pid, Ordering::Relaxed);
     }
 
+    /// The key of `file`, if [`Self::forget_file`] is followed by a verdict from another thread.
+    pub(crate) fn watched_key(&self, file: &AssignedFile) -> Option<ReceiptKey> {
+        (self.event_thread().is_some() && self.readers.executor != ExecutorKind::Swarm).then(|| self.key(file))
+    }
+
     /// Stops watching `file`, which was erased.
     pub(crate) fn forget_file(&self, file: &AssignedFile) {
+        match &*self.worker_reads {
+            Reads::Kernel(thread) => thread.forget(&self.key(file)),
+            Reads::Simulated(_, on_memory) => {
+                on_memory(MemoryReceipt { released: true, ..self.key(file).memory_receipt() });
+            }
+            Reads::Disabled => {}
+        }
+    }
+
+    /// Records that `wardroom run` has ended its program, and has started it again with the newest files.
+    pub(crate) fn note_restart(&self) {
         if let Some(thread) = self.event_thread() {
-            thread.forget(&self.key(file));
+            thread.send_after_queued_reads(Message::Restarted(self.task.clone(), std::time::Instant::now()));
         }
     }
 
@@ -214,7 +251,7 @@ impl TaskReads {
     fn event_thread(&self) -> Option<&EventThread> {
         match &*self.worker_reads {
             Reads::Kernel(thread) => Some(thread),
-            Reads::Disabled | Reads::Simulated(_) => None,
+            Reads::Disabled | Reads::Simulated(..) => None,
         }
     }
 
@@ -251,6 +288,7 @@ impl Drop for ExecSession {
 #[derive(Default)]
 struct Readers {
     executor: ExecutorKind,
+    audience: Audience,
     /// The id of the program's first process, or 0 until it is known.
     first_process: AtomicU32,
     /// The names of the running health checks and `exec` sessions.

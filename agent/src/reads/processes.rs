@@ -18,6 +18,31 @@ pub(super) struct Process {
     pub(super) started: Ticks,
 }
 
+impl Process {
+    /// Unless the kernel says that the process is gone, it counts as running.
+    pub(super) fn is_running(self) -> bool {
+        match std::fs::read(format!("/proc/{}/stat", self.pid)) {
+            Ok(stat) => parse_stat(&String::from_utf8_lossy(&stat)).is_some_and(|stat| stat.started == self.started),
+            Err(error) => !matches!(Errno::from_io_error(&error), Some(Errno::NOENT | Errno::SRCH)),
+        }
+    }
+
+    /// The name of its program, without arguments, which may contain secrets.
+    pub(super) fn command(self) -> String {
+        std::fs::read_to_string(format!("/proc/{}/comm", self.pid)).unwrap_or_default().trim().to_owned()
+    }
+
+    pub(super) fn is_kernel_thread(self) -> bool {
+        // The first field is the size of the address space.
+        std::fs::read(format!("/proc/{}/statm", self.pid)).is_ok_and(|sizes| sizes.starts_with(b"0 "))
+    }
+}
+
+/// A text that changes whenever this machine boots.
+pub(crate) fn boot_id() -> Option<String> {
+    std::fs::read_to_string("/proc/sys/kernel/random/boot_id").ok().map(|id| id.trim().to_owned())
+}
+
 /// A time since the start of the machine, in hundredths of a second.
 pub(super) type Ticks = u64;
 

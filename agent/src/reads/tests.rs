@@ -22,23 +22,27 @@ struct Watching {
     path: PathBuf,
     reads: Arc<TaskReads>,
     readings: Receiver<Reading>,
+    memory: Receiver<MemoryReceipt>,
 }
 
 impl Watching {
-    fn by(kernel: impl FnOnce(&ReadingCallback) -> EventThread) -> Self {
+    fn by(kernel: impl FnOnce(&ReadingCallback, Memory) -> EventThread) -> Self {
         let (sender, readings) = channel();
         let sender = Mutex::new(sender);
         let callback: ReadingCallback = Arc::new(move |_key, reading| sender.lock().send(reading).unwrap());
-        let all = Arc::new(Reads::Kernel(kernel(&callback)));
+        let (sender, memory) = channel();
+        let on_memory = Arc::new(move |receipt| _ = sender.send(receipt));
+        let all = Arc::new(Reads::Kernel(kernel(&callback, Memory::load(None, on_memory))));
+        let audience = Audience::Host { service: "app".into(), restarted_units: Vec::new() };
         // The tests of the whole program cover processes and containers, which need mounts.
-        let reads = Arc::new(TaskReads::new(&all, &TaskId::new("t"), ExecutorKind::Files));
+        let reads = Arc::new(TaskReads::new(&all, &TaskId::new("t"), ExecutorKind::Files, audience));
         let home = tempfile::tempdir_in("/dev/shm").unwrap();
         let path = home.path().join("pw");
         let mut file = File::create_new(&path).unwrap();
         file.write_all(b"value").unwrap();
         reads.watch_new_file(&wanted(), &[], Some(file.as_fd()));
         drop(file);
-        let watching = Self { _home: home, path, reads, readings };
+        let watching = Self { _home: home, path, reads, readings, memory };
         assert_eq!(watching.next(), Reading::Watched);
         watching
     }
@@ -69,6 +73,16 @@ impl Watching {
         drop(self.reads.begin_exec_session("settle"));
         while !self.reads.readers.exec_sessions.lock().is_empty() {
             std::thread::yield_now();
+        }
+    }
+
+    /// Waits for the next verdict about version 1 after its erasure. Returns who may have it, or nothing after a proof.
+    fn holders(&self) -> Vec<String> {
+        loop {
+            let receipt = self.memory.recv_timeout(TIMEOUT).unwrap();
+            if receipt.version == 1 && (receipt.released || !receipt.programs.is_empty()) {
+                return receipt.programs;
+            }
         }
     }
 
@@ -139,6 +153,51 @@ fn a_new_version_counts_as_read_once_no_process_has_the_old_one() {
     shell.wait().unwrap();
 }
 
+#[test]
+fn a_file_that_nobody_has_opened_is_proved_unused() {
+    let watching = Watching::by(inotify);
+    watching.reads.forget_file(&wanted());
+    assert_eq!(watching.holders(), [""; 0]);
+}
+
+#[test]
+fn without_root_no_later_read_is_a_proof() {
+    let watching = Watching::by(inotify);
+    watching.cat();
+    watching.assert_read();
+    watching.rotate();
+    watching.cat();
+    watching.reads.forget_file(&wanted());
+    assert_eq!(watching.holders(), ["an unidentified program"]);
+}
+
+#[test]
+fn a_second_read_is_a_proof_once_the_children_from_before_it_have_ended() {
+    let Some(kernel) = fanotify() else { return };
+    let watching = Watching::by(kernel);
+    let path = watching.path.display();
+    let (mut shell, mut answers) = shell();
+    let mut run = |command: &str| {
+        writeln!(shell.stdin.as_ref().unwrap(), "{command}\necho done").unwrap();
+        assert_eq!(answers.next().unwrap().unwrap(), "done");
+        watching.settle();
+    };
+    run(&format!("read KEY < {path}; export KEY; mkfifo {path}.wait; cat {path}.wait &"));
+    watching.next();
+    watching.rotate();
+    let started = ProcFs::default().now();
+    while ProcFs::default().now() <= started + EVENT_DELAY {
+        std::thread::yield_now();
+    }
+    run(&format!("read KEY < {path}"));
+    watching.reads.forget_file(&wanted());
+    assert_eq!(watching.holders(), [format!("process {} (sh)", shell.id())], "the child has inherited the key");
+    std::fs::write(format!("{path}.wait"), "").unwrap();
+    assert_eq!(watching.holders(), [""; 0]);
+    drop(shell.stdin.take());
+    shell.wait().unwrap();
+}
+
 /// A shell that executes its input, and its output.
 fn shell() -> (Child, Lines<BufReader<ChildStdout>>) {
     let mut shell = Command::new("sh").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
@@ -192,9 +251,12 @@ fn a_file_that_is_erased_is_not_watched() {
 fn simulated_programs_read_at_once() {
     let (sender, readings) = channel();
     let sender = Mutex::new(sender);
-    let all =
-        Reads::start(Watcher::Simulated, Arc::new(move |key, reading| sender.lock().send((key, reading)).unwrap()));
-    TaskReads::new(&all, &TaskId::new("t"), ExecutorKind::Process).watch_new_file(&wanted(), &[], None);
+    let all = Reads::start(
+        Watcher::Simulated,
+        Arc::new(move |key, reading| sender.lock().send((key, reading)).unwrap()),
+        Arc::new(drop),
+    );
+    TaskReads::new(&all, &TaskId::new("t"), ExecutorKind::Process, Audience::Task).watch_new_file(&wanted(), &[], None);
     let (ReceiptKey { task, version, target, .. }, reading) = readings.try_recv().unwrap();
     assert_eq!((task.as_str(), version, target.as_str()), ("t", 1, "pw"));
     assert!(matches!(reading, Reading::Read(_)));
@@ -216,9 +278,9 @@ fn what_watching_costs() {
     let target = Target::parse("pw").unwrap();
     let file = NewFile { target: &target, uid: 0, gid: 0, mode: 0o400, value: &value, unchanged_in: None };
     let tasks: Vec<TaskId> = (0..10).map(|number| TaskId::new(format!("t{number}"))).collect();
-    let watchers = [Watcher::Disabled, Watcher::Kernel].map(|watcher| {
-        let reads = Reads::start(watcher, Arc::new(|_, _| ()));
-        let of_task = |task| TaskReads::new(&reads, task, ExecutorKind::Process);
+    let watchers = [Watcher::Disabled, Watcher::Kernel(None)].map(|watcher| {
+        let reads = Reads::start(watcher.clone(), Arc::new(|_, _| ()), Arc::new(drop));
+        let of_task = |task| TaskReads::new(&reads, task, ExecutorKind::Process, Audience::Task);
         (watcher, tasks.iter().map(of_task).collect::<Vec<_>>())
     });
     let mut times = [const { Vec::new() }; 2];

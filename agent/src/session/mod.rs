@@ -32,7 +32,7 @@ use wardroom_api::v1::dispatcher_client::DispatcherClient;
 use wardroom_api::v1::{
     self, AssignmentsMessage, AssignmentsRequest, HeartbeatRequest, SessionMessage, SessionRequest,
 };
-use wardroom_api::{CallError, Cause, Net};
+use wardroom_api::{BOOT_ID_FACT, CallError, Cause, Net};
 use wardroom_ca::{NodeTls, Role};
 use wardroom_keys::{Random, TransitError};
 
@@ -42,6 +42,7 @@ use self::wire::AssignmentsReader;
 use crate::assignments::{Assignments, Gap};
 use crate::config::AgentConfig;
 use crate::manager_client::{CallFailure, connect};
+use crate::reads::{Reads, boot_id};
 use crate::report::Ledger;
 use crate::task::Shared;
 use crate::worker::Worker;
@@ -280,6 +281,9 @@ impl SessionKeeper {
             "aarch64" => "arm64",
             other => other,
         };
+        if matches!(*self.shared.reads, Reads::Kernel(_)) {
+            facts.extend(boot_id().map(|id| (BOOT_ID_FACT.to_owned(), id)));
+        }
         facts.insert("platform.os".to_owned(), std::env::consts::OS.to_owned());
         facts.insert("platform.arch".to_owned(), architecture.to_owned());
         facts.extend(self.config.facts.clone());

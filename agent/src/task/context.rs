@@ -20,7 +20,10 @@ pub(super) struct TaskContext {
 
 impl TaskContext {
     pub(super) fn new(task: AssignedTask, shared: Shared) -> Self {
-        let reads = Arc::new(TaskReads::new(&shared.reads, &task.id, task.run.executor()));
+        let audience =
+            shared.executors.select(&task.run).map(|executor| executor.audience(&task.run, &task.service.name));
+        let reads =
+            Arc::new(TaskReads::new(&shared.reads, &task.id, task.run.executor(), audience.unwrap_or_default()));
         let log = shared.logs.open(&task.id);
         Self { task, shared, reads, log }
     }

@@ -279,10 +279,13 @@ impl FileKeeper {
     fn report_erased(&mut self, erased_files: &[AssignedFile]) {
         reach(FAILPOINT);
         self.update_log_mask();
+        for key in erased_files.iter().filter_map(|file| self.context.reads.watched_key(file)) {
+            self.context.shared.outbox.change(|ledger| ledger.await_verdict(key));
+        }
+        self.receipts.send_erased(erased_files);
         for file in erased_files {
             self.context.reads.forget_file(file);
         }
-        self.receipts.send_erased(erased_files);
     }
 
     /// Tells the task's log which secret values to mask: those of the files that exist now. For older values the log

@@ -86,7 +86,7 @@ pub(super) fn start_worker(
         values: values.clone(),
         outbox: outbox.clone(),
         logs: logs.clone(),
-        reads: Reads::start(Watcher::Disabled, Arc::new(|_, _| ())),
+        reads: Reads::start(Watcher::Disabled, Arc::new(|_, _| ()), Arc::new(drop)),
         node: Arc::default(),
         timings: TaskTimings::default(),
         restart: CancellationToken::new(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use wardroom_api::v1::{TaskReport, TaskState};
-use wardroom_api::{Backoff, TaskActivity};
+use wardroom_api::{Backoff, RESTARTS_LABEL, TaskActivity};
 
 use super::adoption::{RecordKeeper, Resumed};
 use super::context::TaskContext;
@@ -204,6 +204,9 @@ impl<'a> Supervisor<'a> {
         if asks_run && had_pending_work {
             // Check again, because the task stops asking if `wardroom run` has ended instead of answering.
             let has_reloaded = is_up_to_date && self.running.asks_run_for_reload_result();
+            if has_reloaded && self.job.service.labels.contains_key(RESTARTS_LABEL) {
+                self.context.reads.note_restart();
+            }
             self.report.message = if has_reloaded { TaskActivity::Reloaded.to_string() } else { "started".to_owned() };
         }
         // If a new assignment interrupted the reload, send no report yet. A report without an error would look like a

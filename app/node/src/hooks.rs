@@ -27,7 +27,8 @@ use wardroom_agent::executor::{ProcessGroup, host_command};
 use wardroom_agent::output::{excerpt, read_tail};
 use wardroom_keys::SecretBytes;
 use wardroom_manager::{
-    AccountStep, AlertError, AlertRequest, Hooks, JobIssuer, OldValue, SourceOperation, SourceReply,
+    AccountStep, AlertError, AlertRequest, HookFailure, Hooks, Inspection, JobIssuer, OldValue, SourceOperation,
+    SourceReply,
 };
 use wardroom_sources::job_identity::{Issuer, Issuers};
 use wardroom_sources::{
@@ -68,7 +69,7 @@ impl DirectoryHooks {
     }
 
     /// Runs a hook that generates a value for the secret named `secret`, and returns that value.
-    async fn run_value_hook(&self, hook: &str, secret: &str) -> io::Result<SecretBytes> {
+    async fn run_value_hook(&self, hook: &str, secret: &str) -> Result<SecretBytes, HookFailure> {
         let program = self.trusted_program(hook)?;
         // The shell connects the hook's file descriptor 3, to which it writes the value, to our pipe.
         let child = host_command("/bin/sh")
@@ -82,7 +83,11 @@ impl DirectoryHooks {
 
         let mut process = HookProcess::new(child);
         let result = self.with_hook_timeout(process.read_value()).await;
-        process.add_stderr_to_error(result).await
+        process.add_stderr_to_error(result).await.map_err(|cause| {
+            // The buffer is padded with zeros.
+            let length = process.value.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
+            HookFailure { cause, output: SecretBytes::new(process.value[..length].to_vec()) }
+        })
     }
 
     /// Runs a hook with `alert` as one line on its standard input.
@@ -158,6 +163,15 @@ impl DirectoryHooks {
                 let can_log_in = self.with_source_timeout(self.sources.can_log_in(source, path, &value)).await?;
                 reply.is_login_refused = !can_log_in;
             }
+            SourceOperation::Inspect => {
+                let wardroom_sources::Inspection { server, enabled_accounts, has_standbys, role_login, expiry } =
+                    self.with_source_timeout(self.sources.inspect(source, path)).await?;
+                reply.inspection = Inspection { server, enabled_accounts, has_standbys, role_login, expiry };
+            }
+            SourceOperation::PostponeExpiry { account, max_age_ms } => {
+                let request = self.sources.postpone_expiry(source, path, account, Duration::from_millis(max_age_ms));
+                reply.value_expires_at_ms = self.with_source_timeout(request).await?;
+            }
         }
         Ok(reply)
     }
@@ -175,7 +189,7 @@ impl DirectoryHooks {
             self.trusted_program(hook)?;
             return Ok(SourceReply::default());
         }
-        let value = self.run_value_hook(hook, path).await?;
+        let value = self.run_value_hook(hook, path).await.map_err(|failure| failure.cause)?;
         Ok(SourceReply { value, ..SourceReply::default() })
     }
 
@@ -226,7 +240,11 @@ impl DirectoryHooks {
 }
 
 impl Hooks for DirectoryHooks {
-    fn generate_with_hook<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>> {
+    fn generate_with_hook<'a>(
+        &'a self,
+        hook: &'a str,
+        secret: &'a str,
+    ) -> BoxFuture<'a, Result<SecretBytes, HookFailure>> {
         self.run_value_hook(hook, secret).boxed()
     }
 
@@ -246,6 +264,10 @@ impl Hooks for DirectoryHooks {
     fn account_in(&self, source: &SecretBytes, path: &str, value: &SecretBytes) -> Option<String> {
         let source = Definition::from_bytes(source).ok()?;
         wardroom_sources::account_in(&source, path.trim_end_matches(TRIM_SUFFIX), value)
+    }
+
+    fn server_in(&self, value: &SecretBytes) -> Option<String> {
+        wardroom_sources::server_in(value)
     }
 
     /// Returns the SQL that performs `step`, such as disabling, on a database account. `source` is the serialized

@@ -36,7 +36,7 @@ impl HooksDir {
     }
 
     async fn run(&self, hook: &str) -> Result<String, String> {
-        let result = self.hooks().generate_with_hook(hook, "db").await;
+        let result = self.hooks().generate_with_hook(hook, "db").await.map_err(|failure| failure.cause);
         result.map(|value| String::from_utf8_lossy(value.expose()).into_owned()).map_err(|error| error.to_string())
     }
 }
@@ -98,7 +98,13 @@ async fn a_hook_that_hangs_is_killed_with_its_child_processes() {
     // On a busy machine the hook may be killed before its first line.
     let mut pid = String::new();
     while pid.is_empty() {
-        let text = hooks.generate_with_hook("make", "db").await.map(|_| ()).unwrap_err().to_string();
+        let text = hooks
+            .generate_with_hook("make", "db")
+            .await
+            .map_err(|failure| failure.cause)
+            .map(|_| ())
+            .unwrap_err()
+            .to_string();
         assert_eq!(text, "it did not finish within 1 seconds and was killed");
         pid = fs::read_to_string(dir.0.path().join("pid")).unwrap_or_default();
     }

@@ -28,8 +28,9 @@ const PROBLEM_ATTRIBUTES: [(Ability, &str); 5] = [
     (Ability::User, "problem.user"),
     (Ability::Reads, "problem.reads"),
 ];
-/// The command of a hook that restarts a systemd unit. The name of the unit follows as the last argument.
-pub const RESTART_UNIT_COMMAND: [&str; 3] = ["systemctl", "restart", "--"];
+/// The commands of hooks that restart or reload systemd units. The names of the units follow.
+const RESTART_UNITS_COMMAND: [&str; 3] = ["systemctl", "restart", "--"];
+const RELOAD_UNITS_COMMAND: [&str; 3] = ["systemctl", "reload", "--"];
 
 impl Ability {
     /// Describes the ability as a phrase that can follow "cannot", such as "run processes".
@@ -82,32 +83,40 @@ impl Node {
 }
 
 impl reload::How {
-    /// Returns a hook that restarts a systemd unit. It is stored as a plain command, so that managers and workers of
-    /// every release accept it.
-    ///
-    /// Returns `None` if `unit` is not a valid unit name. This excludes patterns, with which systemctl would restart
-    /// several units.
-    pub fn restart_unit(unit: &str) -> Option<Self> {
-        let has_valid_characters = unit.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte));
-        if unit.is_empty() || !has_valid_characters {
-            return None;
-        }
-        let args = RESTART_UNIT_COMMAND.into_iter().chain([unit]).map(str::to_owned).collect();
-        Some(Self::Command(ReloadCommand { words: args }))
+    /// Returns a hook that restarts systemd units, or `None` if one of the names is not valid.
+    pub fn restart_units(units: &[String]) -> Option<Self> {
+        Self::systemctl(RESTART_UNITS_COMMAND, units)
+    }
+
+    /// Returns a hook that reloads systemd units, or `None` if one of several names is not valid.
+    pub fn reload_units(units: &[String]) -> Option<Self> {
+        if let [unit] = units { Some(Self::Unit(unit.clone())) } else { Self::systemctl(RELOAD_UNITS_COMMAND, units) }
+    }
+
+    /// The hook is stored as a plain command, so that managers and workers of every release accept it. Patterns are
+    /// not valid, because they could match units that nobody has meant.
+    fn systemctl(command: [&str; 3], units: &[String]) -> Option<Self> {
+        let is_valid = |unit: &String| {
+            !unit.is_empty() && unit.bytes().all(|byte| byte.is_ascii_alphanumeric() || b":-_.\\@".contains(&byte))
+        };
+        let words = [&command.map(str::to_owned), units].concat();
+        (!units.is_empty() && units.iter().all(is_valid)).then_some(Self::Command(ReloadCommand { words }))
     }
 }
 
 impl Reload {
-    /// Returns the unit that this hook restarts, if the hook was created by [`reload::How::restart_unit`].
-    pub fn restarted_unit(&self) -> Option<&str> {
-        let Some(reload::How::Command(ReloadCommand { words: args })) = &self.how else { return None };
-        let (unit, command) = args.split_last()?;
-        (command == RESTART_UNIT_COMMAND).then_some(unit)
+    /// The units that this hook restarts, if it was created by [`reload::How::restart_units`].
+    pub fn restarted_units(&self) -> &[String] {
+        let Some(reload::How::Command(ReloadCommand { words })) = &self.how else { return &[] };
+        match words.split_at_checked(RESTART_UNITS_COMMAND.len()) {
+            Some((command, units)) if command == RESTART_UNITS_COMMAND => units,
+            _ => &[],
+        }
     }
 
     /// Returns how long a worker may spend on this hook. A restart gets the time both to stop and to start the unit.
     pub fn timeout_ms(&self) -> u64 {
-        if self.restarted_unit().is_some() { 2 * UNIT_TIMEOUT_MS } else { RELOAD_TIMEOUT_MS }
+        if self.restarted_units().is_empty() { RELOAD_TIMEOUT_MS } else { 2 * UNIT_TIMEOUT_MS }
     }
 }
 
@@ -116,15 +125,15 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_the_name_of_one_unit_can_be_restarted() {
-        let hook = Reload { how: reload::How::restart_unit("app@1.service") };
-        assert_eq!(hook.restarted_unit(), Some("app@1.service"));
+    fn only_units_with_plain_names_can_be_restarted() {
+        let units = ["app@1.service", "queue"].map(str::to_owned);
+        assert_eq!(Reload { how: reload::How::restart_units(&units) }.restarted_units(), units);
         for wrong in ["", "app*", "a b", "/dev/sda"] {
-            assert_eq!(reload::How::restart_unit(wrong), None, "{wrong}");
+            assert_eq!(reload::How::restart_units(&["app".into(), wrong.into()]), None, "{wrong}");
         }
         let words = ["systemctl", "restart", "app"].map(str::to_owned).to_vec();
         let own_command = Reload { how: Some(reload::How::Command(ReloadCommand { words })) };
-        assert_eq!(own_command.restarted_unit(), None);
+        assert!(own_command.restarted_units().is_empty());
     }
 
     #[test]

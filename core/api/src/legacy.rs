@@ -12,6 +12,8 @@ pub enum Feature {
     RetireHooks = 7,
     /// [`v1::Credential`]s, and rotations that are limited to certain hours.
     Credentials = 8,
+    /// [`v1::MemoryCopy`]s, and the wait before a credential is withdrawn.
+    Proofs = 9,
 }
 
 impl v1::Cluster {

@@ -53,13 +53,13 @@ pub use net::{BoxStream, Duplex, Listener, Net, TcpNet, hostname};
 pub use objects::{ClusterObject, Insertion, RaftRole};
 pub use version_scope::VersionScope;
 pub use view::{ClusterView, Grouped};
-pub use wardroom_records::audit;
 pub use wardroom_records::finding::{FormerAccess, Severity};
 pub use wardroom_records::node::{NodeMessage, RunnerHostname};
 pub use wardroom_records::plan::{StackWarning, ValueCheck};
 pub use wardroom_records::rotation::RotationMessage;
 pub use wardroom_records::swarm::{LostSwarmNode, StuckRollback};
 pub use wardroom_records::task::TaskActivity;
+pub use wardroom_records::{BOOT_ID_FACT, DEFAULT_RETIRE_AFTER_MS, audit};
 pub use wardroom_text::{patterns, plural};
 
 /// The name prefix of a secret that stores the credentials for an external source of values, such as Vault.

@@ -21,7 +21,11 @@ use wardroom_keys::SecretBytes;
 /// An error from a hook contains only the end of the hook's standard error, with secret values masked.
 pub trait Hooks: Send + Sync {
     /// Runs the named hook to generate a value for a secret, and returns its output. Dropping the future stops it.
-    fn generate_with_hook<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>>;
+    fn generate_with_hook<'a>(
+        &'a self,
+        hook: &'a str,
+        secret: &'a str,
+    ) -> BoxFuture<'a, Result<SecretBytes, HookFailure>>;
 
     /// Runs the named hook with an old value on its standard input, so that it revokes the value at its provider.
     fn retire<'a>(&'a self, _hook: &'a str, _value: OldValue<'a>) -> BoxFuture<'a, io::Result<()>> {
@@ -40,6 +44,11 @@ pub trait Hooks: Send + Sync {
 
     /// Returns which of the two [`Self::accounts`] the credentials in `value` belong to.
     fn account_in(&self, _source: &SecretBytes, _path: &str, _value: &SecretBytes) -> Option<String> {
+        None
+    }
+
+    /// Returns the `HOST:PORT` of the database that has issued the credentials in `value`.
+    fn server_in(&self, _value: &SecretBytes) -> Option<String> {
         None
     }
 
@@ -99,6 +108,19 @@ pub trait Hooks: Send + Sync {
     /// because the disk may just not be mounted.
     fn is_backup_gone(&self, _path: &Path) -> bool {
         false
+    }
+}
+
+/// The failure of a hook that generates a value.
+pub struct HookFailure {
+    pub cause: io::Error,
+    /// What the hook has written before it failed. It may be a key that works.
+    pub output: SecretBytes,
+}
+
+impl From<io::Error> for HookFailure {
+    fn from(cause: io::Error) -> Self {
+        Self { cause, output: SecretBytes::default() }
     }
 }
 
@@ -168,6 +190,10 @@ pub enum SourceOperation<'a> {
     Withdraw(AccountStep, &'a str),
     /// Finds out whether the database accepts these credentials.
     TestLogin(SecretBytes),
+    /// Asks the database about the role and its accounts.
+    Inspect,
+    /// Gives the password of a database account the lifetime of a new one.
+    PostponeExpiry { account: &'a str, max_age_ms: u64 },
 }
 
 /// A step in withdrawing a database account.
@@ -195,6 +221,20 @@ pub struct SourceReply {
     pub sessions_ended: u32,
     /// Whether the database refused the credentials of [`SourceOperation::TestLogin`].
     pub is_login_refused: bool,
+    pub inspection: Inspection,
+}
+
+/// A database's answer to [`SourceOperation::Inspect`].
+#[derive(Default)]
+pub struct Inspection {
+    /// The `HOST:PORT` that was asked.
+    pub server: String,
+    pub enabled_accounts: Vec<String>,
+    pub has_standbys: bool,
+    /// Says that the role can log in by itself, and how to change that.
+    pub role_login: Option<String>,
+    /// Says that an account will not expire, and how to change that.
+    pub expiry: Option<String>,
 }
 
 /// Hooks that refuse every request. They are for managers without access to the outside, as in a simulation.
@@ -202,8 +242,8 @@ pub struct SourceReply {
 pub struct NoHooks;
 
 impl Hooks for NoHooks {
-    fn generate_with_hook<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, io::Result<SecretBytes>> {
-        ready(Err(io::Error::other("this manager has no hooks directory"))).boxed()
+    fn generate_with_hook<'a>(&'a self, _: &'a str, _: &'a str) -> BoxFuture<'a, Result<SecretBytes, HookFailure>> {
+        ready(Err(io::Error::other("this manager has no hooks directory").into())).boxed()
     }
 
     fn generates_values(&self, _: &SecretBytes) -> bool {

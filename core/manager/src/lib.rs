@@ -71,7 +71,8 @@ mod worklist;
 
 pub use config::{Dependencies, ManagerConfig, Timing};
 pub use hooks::{
-    AccountStep, AlertError, AlertRequest, Hooks, JobIssuer, NoHooks, OldValue, SourceOperation, SourceReply,
+    AccountStep, AlertError, AlertRequest, HookFailure, Hooks, Inspection, JobIssuer, NoHooks, OldValue,
+    SourceOperation, SourceReply,
 };
 pub use manager::{Manager, StartError};
 pub use net::Peer;

@@ -1,13 +1,17 @@
 //! Decides which running programs still use an old value, based on the version that they read last. With
 //! `on-change=auto`, a program gets the service's monitor time to read the new value, and then its task is replaced.
+//! For a credential, a read is not enough: the task is replaced unless its worker proves that the old one is unused.
 //!
 //! All decisions depend only on the reads that workers have reported, so a new leader makes the same decisions.
 
-use wardroom_state::State;
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use wardroom_state::model::secret::VersionState;
-use wardroom_state::model::service::{Executor, OnChange, Service};
+use wardroom_state::model::service::{Executor, OnChange, RestartCondition, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
+use wardroom_state::{Feature, State};
+
+/// How long a worker may need to erase a replaced file, and to prove that no program has its value.
+pub(crate) const PROOF_DELAY_MS: i64 = 2_000;
 
 /// Which version of a secret file a task's program is using, judging by the version that it read last.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,7 +90,27 @@ pub(crate) fn may_use_old_value(state: &State, service: &Service, task: &Task, f
         return false;
     }
     let files_with_value = state.file_and_copies_in_templates(task, file);
-    files_with_value.iter().any(|file| file.on_change == OnChange::Auto && may_be_stale(state, task, file))
+    files_with_value.iter().any(|file| {
+        file.on_change == OnChange::Auto && (may_be_stale(state, task, file) || lacks_proof(state, service, task, file))
+    })
+}
+
+/// Whether the task may have an earlier credential of `file` in memory, so that only its restart lets wardroom withdraw
+/// that. A task that runs once gives the proof by ending.
+fn lacks_proof(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
+    if service.spec.restart.condition == RestartCondition::None || !state.supports(Feature::MEMORY_COPIES) {
+        return false;
+    }
+    let value_of = |number| state.version(&file.secret, number).map(|version| version.fingerprint);
+    let mut keys = state.file_records_of_task(&task.id).map(|(key, _)| key);
+    keys.any(|key| {
+        key.secret == file.secret
+            && key.target == file.target
+            && key.version != file.version
+            && state.has_working_credential(&key.secret, key.version)
+            && value_of(key.version) != value_of(file.version)
+            && state.memory_copy(key).is_some()
+    })
 }
 
 fn may_be_stale(state: &State, task: &Task, file: &SecretFile) -> bool {
@@ -102,7 +126,9 @@ pub(crate) fn replace_at_ms(state: &State, service: &Service, task: &Task, file:
         return None;
     }
     let readable_since_ms = verified_since_ms(state, task, file)?.max(task.status.running_since_ms);
-    Some(readable_since_ms.saturating_add_unsigned(service.spec.update.monitor_ms))
+    let due_ms = readable_since_ms.saturating_add_unsigned(service.spec.update.monitor_ms);
+    let is_stale = state.file_and_copies_in_templates(task, file).iter().any(|file| may_be_stale(state, task, file));
+    Some(if is_stale { due_ms } else { due_ms.max(readable_since_ms.saturating_add(PROOF_DELAY_MS)) })
 }
 
 /// Returns whether the task's program uses a version whose rotation was rolled back.

@@ -23,3 +23,9 @@ pub mod plan;
 pub mod rotation;
 pub mod swarm;
 pub mod task;
+
+/// The fact of a node that changes whenever its machine boots.
+pub const BOOT_ID_FACT: &str = "boot.id";
+
+/// How long a replaced credential stays valid, unless its secret sets another time.
+pub const DEFAULT_RETIRE_AFTER_MS: u64 = 3_600_000;

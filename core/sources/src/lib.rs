@@ -29,7 +29,8 @@ use std::time::Duration;
 use futures_util::future::BoxFuture;
 use wardroom_keys::{SecretBytes, normalize_to_utf8};
 
-pub use database::{account_in, account_names, disable_sql, end_sessions_sql};
+pub use database::inspection::Inspection;
+pub use database::{account_in, account_names, disable_sql, end_sessions_sql, server_in};
 pub use definition::{Definition, DefinitionError, Key, Kind, has_credentials};
 pub use error::SourceError;
 use http_client::HttpClient;
@@ -201,6 +202,28 @@ impl Sources {
         account: &'a str,
     ) -> BoxFuture<'a, Result<u32, SourceError>> {
         Box::pin(async move { database::end_sessions(&self.request(definition)?, path, account).await })
+    }
+
+    /// Asks the database about the role in `path` and its accounts, without changing anything.
+    pub fn inspect<'a>(
+        &'a self,
+        definition: &'a Definition,
+        path: &'a str,
+    ) -> BoxFuture<'a, Result<Inspection, SourceError>> {
+        Box::pin(async move { database::inspection::inspect(&self.request(definition)?, path).await })
+    }
+
+    /// Gives the password of `account` a whole new lifetime. Returns when it expires, in Unix milliseconds.
+    pub fn postpone_expiry<'a>(
+        &'a self,
+        definition: &'a Definition,
+        path: &'a str,
+        account: &'a str,
+        max_age: Duration,
+    ) -> BoxFuture<'a, Result<Option<i64>, SourceError>> {
+        Box::pin(async move {
+            database::inspection::postpone_expiry(&self.request(definition)?, path, account, max_age).await
+        })
     }
 
     /// Tests whether the database accepts the credentials in a value. Fails if the database neither accepts nor rejects

@@ -5,7 +5,7 @@
 //! leak reports all use these texts.
 
 use wardroom_api::v1::{Credential, CredentialStage, CredentialUseEnd, Secret};
-use wardroom_api::{ClusterView, VersionScope};
+use wardroom_api::{ClusterView, DEFAULT_RETIRE_AFTER_MS, VersionScope};
 
 use crate::legacy;
 
@@ -142,4 +142,21 @@ pub fn next_steps(credential: &Credential) -> String {
             format!("{retry}; that lasts until it can see that no session is left; to end them yourself, run: {sql}")
         }
     }
+}
+
+/// How long the secret's credentials stay valid after a rotation, at least.
+pub fn retire_after_ms(secret: &Secret) -> u64 {
+    secret.retire_after_ms.unwrap_or(DEFAULT_RETIRE_AFTER_MS)
+}
+
+/// The command that sets the secret's accounts again, after they were changed at their database.
+pub fn repair_command(secret: &Secret) -> String {
+    let verb = if secret.current > 0 && secret.schedule.is_some() { "rotate --erase-old" } else { "revoke" };
+    format!("wardroom secret {verb} {}", secret.name)
+}
+
+/// Says where a withdrawn account may still have access, and what to do about each place.
+pub fn remaining_access<'a>(secret: &'a Secret, account: &'a Credential) -> impl Iterator<Item = &'a String> {
+    let role_login = secret.database_check.iter().map(|check| &check.role_login).filter(|text| !text.is_empty());
+    account.unreached.iter().chain(role_login)
 }

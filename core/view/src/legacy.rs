@@ -6,12 +6,13 @@ use wardroom_api::v1::{Credential, CredentialFailure, CredentialStage, FileRecor
 use crate::{credentials, secrets};
 
 /// Pairs each format version of the replicated state with the features that it introduced.
-const FEATURES: [(u32, &str); 5] = [
+const FEATURES: [(u32, &str); 6] = [
     (4, "read receipts and on-change=auto"),
     (5, "runners and shared networks"),
     (6, "alerts, teams and the tracking of rendered and lost copies"),
     (7, "the swarm executor, retire hooks, on-change for templates and the tracking of lost managers"),
     (8, "--rotate-hours, and the withdrawal of old database accounts and keys"),
+    (9, "--retire-after, proofs that a value is unused, and checks of databases"),
 ];
 
 /// The features that the newest manager supports, but that the cluster cannot use until all managers do.

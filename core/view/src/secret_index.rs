@@ -333,7 +333,7 @@ impl SecretIndex {
         if !secret.schedule_error.is_empty() {
             self.with_schedule_error.insert(id.clone());
         }
-        if !credentials::pending_withdrawals(secret).is_empty() {
+        if !credentials::pending_withdrawals(secret).is_empty() || secret.database_check.is_some() {
             self.with_pending_withdrawal.insert(id.clone());
         }
         if let Some(at_ms) = secrets::expires_at_ms(secret) {

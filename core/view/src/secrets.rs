@@ -111,17 +111,15 @@ pub fn describe_next_value(secret: &Secret, now_ms: i64) -> Option<String> {
     Some(format!("next value: {origin}, {due}"))
 }
 
-/// The version to which a rollback returns by default: the newest superseded version whose value differs from the
-/// current one, and was not revoked or destroyed under a later version number.
+/// The version to which a rollback returns by default: the one with the value that was current before. Returns `None`
+/// if that value was revoked or destroyed, because an older one is even less likely to work.
 pub fn rollback_target(secret: &Secret) -> Option<&Version> {
-    let current_value = secret.current_version().map(Version::first_with_value);
-    secret
-        .versions
-        .iter()
-        .rev()
-        .filter(|version| version.state() == VersionState::Superseded)
-        .filter(|version| Some(version.first_with_value()) != current_value)
-        .find(|version| !is_value_withdrawn(secret, version))
+    let latest = secret.current_version().or(secret.versions.last())?;
+    let mut earlier = secret.versions.iter().rev().filter(|version| version.number < latest.number);
+    let previous = earlier.find(|version| {
+        version.state() != VersionState::Failed && version.first_with_value() != latest.first_with_value()
+    })?;
+    (previous.state() == VersionState::Superseded && !is_value_withdrawn(secret, previous)).then_some(previous)
 }
 
 /// Whether a later version with the same value was revoked or destroyed.

@@ -37,6 +37,7 @@ pub fn secret(secret: &v1::Secret) -> Value {
         "TemplateDriver": secret.template_driver,
         "Schedule": schedule_json(secret),
         "RetireHook": secret.retire_hook.as_ref().map(retire_hook_json),
+        "RetireAfterMs": wardroom_view::credentials::retire_after_ms(secret),
         "Credentials": secret.credentials.iter().map(credential_json).collect::<Value>(),
         "Versions": secret.versions.iter().map(version_json).collect::<Value>(),
     })

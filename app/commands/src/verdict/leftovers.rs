@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use wardroom_api::VersionScope;
+use wardroom_api::v1::{CredentialStage, Secret};
 use wardroom_report::{Exit, Report};
 use wardroom_view::backups::{self, BackupWithValue};
 use wardroom_view::exposure::remains;
@@ -95,12 +96,23 @@ pub fn affected_backups<'a>(
 /// Adds warnings about the places from which wardroom cannot erase a value: running programs and backups.
 pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, secret_id: &str, version: VersionScope) {
     let files_in_use = remains::files_in_use(inputs.view, secret_id, |number| version.includes(number));
+    let (restartable, others): (Vec<_>, Vec<_>) =
+        files_in_use.into_iter().partition(|file| remains::can_restart_readers(inputs.view, file));
     let tasks: BTreeSet<String> =
-        files_in_use.iter().map(|file| format::with_hostnames(inputs.view, &file.task_name)).collect();
+        restartable.iter().map(|file| format::with_hostnames(inputs.view, &file.task_name)).collect();
     if !tasks.is_empty() {
         let tasks = copies::abbreviated_list(&Vec::from_iter(tasks));
         verdict.note(NoteLevel::Warning, format!("restart the running programs that have read the value: {tasks}"));
         verdict.note(NoteLevel::Info, "`wardroom service update --force SERVICE` restarts those of a service");
+    }
+
+    let programs: BTreeSet<String> = others.iter().map(|file| remains::describe_readers(inputs.view, file)).collect();
+    if !programs.is_empty() {
+        let programs = copies::abbreviated_list(&Vec::from_iter(programs));
+        verdict.note(NoteLevel::Warning, format!("restart the programs that may still have the value: {programs}"));
+    }
+    if let Some(secret) = inputs.view.secrets.get(secret_id) {
+        warn_about_accounts(verdict, secret, version);
     }
 
     match affected_backups(inputs, secret_id, version) {
@@ -116,5 +128,22 @@ pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, se
         Err(cause) => {
             verdict.note(NoteLevel::Warning, format!("cannot determine which backups contain the value: {cause}"));
         }
+    }
+}
+
+/// Warns about access to a database that wardroom has not ended.
+fn warn_about_accounts(verdict: &mut Verdict, secret: &Secret, version: VersionScope) {
+    let mut warnings = BTreeSet::new();
+    for account in
+        secret.credentials.iter().filter(|account| version.includes(account.version) && !credentials::is_key(account))
+    {
+        warnings.extend(credentials::remaining_access(secret, account).cloned());
+        if account.stage() == CredentialStage::WrittenOff {
+            warnings
+                .insert(format!("wardroom no longer manages {}: disable it yourself", account.accounts.join(" and ")));
+        }
+    }
+    for text in warnings {
+        verdict.note(NoteLevel::Warning, text);
     }
 }

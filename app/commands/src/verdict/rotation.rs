@@ -170,7 +170,16 @@ fn note_working_credential(verdict: &mut Verdict, view: &ClusterView, rotation: 
         let lacks_hook = credentials::is_key(&credential) && credential.hook.is_empty();
         if credential.version == rotation.from && credentials::still_works(&credential) && !lacks_hook {
             let summary = credentials::summary(&credential);
-            verdict.note(NoteLevel::Note, format!("{summary}; the old credential works until nothing uses it"));
+            let mut end_ms = rotation.finished_at_ms.saturating_add_unsigned(credentials::retire_after_ms(secret));
+            if !credentials::is_key(&credential) && secret.due_at_ms > 0 {
+                end_ms = end_ms.min(secret.due_at_ms);
+            }
+            let wait = if end_ms > rotation.finished_at_ms {
+                format!("{} UTC, and then until ", wardroom_view::time::day_and_minute(end_ms))
+            } else {
+                String::new()
+            };
+            verdict.note(NoteLevel::Note, format!("{summary}; the old credential works until {wait}nothing uses it"));
         }
     }
 }

@@ -93,6 +93,7 @@ impl Subject {
                     && new.labels == old.labels
                     && new.schedule == old.schedule
                     && new.rotate_hours == old.rotate_hours
+                    && new.retire_after_ms == old.retire_after_ms
                     && expires_at_ms(new) == expires_at_ms(old)
                     && new.retire_hook.as_ref().map(|hook| &hook.name)
                         == old.retire_hook.as_ref().map(|hook| &hook.name)

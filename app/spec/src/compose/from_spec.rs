@@ -148,8 +148,8 @@ fn reload_node(reload: &v1::Reload) -> Node {
     let mut map = MapBuilder::default();
     // A spec stores `restart_unit` as an ordinary command that restarts the systemd unit. Check for that first, so that
     // it is written back as `restart_unit` and not as `command`.
-    if let Some(unit) = reload.restarted_unit() {
-        map.set_unless_empty("restart_unit", text_node(unit));
+    if let units @ [_, ..] = reload.restarted_units() {
+        map.set_unless_empty("restart_unit", text_node(&units.join(" ")));
         return map.into_node();
     }
     match &reload.how {

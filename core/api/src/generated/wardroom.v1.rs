@@ -844,6 +844,25 @@ pub struct Secret {
     /// when its schedule next creates a value; 0: never, or not known
     #[prost(int64, tag = "21")]
     pub due_at_ms: i64,
+    /// the least time for which a replaced credential stays valid; absent: one hour
+    #[prost(uint64, optional, tag = "22")]
+    pub retire_after_ms: ::core::option::Option<u64>,
+    /// absent: the last check of its database found no problem
+    #[prost(message, optional, tag = "23")]
+    pub database_check: ::core::option::Option<DatabaseCheck>,
+}
+/// The ways in which a database differs from what wardroom has set. Each is a sentence, or empty.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DatabaseCheck {
+    /// a disabled account can log in again, or a valid password is refused
+    #[prost(string, tag = "1")]
+    pub reverted: ::prost::alloc::string::String,
+    /// the role can log in by itself
+    #[prost(string, tag = "2")]
+    pub role_login: ::prost::alloc::string::String,
+    /// an account will not expire
+    #[prost(string, tag = "3")]
+    pub expiry: ::prost::alloc::string::String,
 }
 /// A value that works at another system until wardroom withdraws it there: a database account, or a key with a retire hook.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -877,6 +896,12 @@ pub struct Credential {
     /// the version is revoked, but the managers keep its value for the retire hook
     #[prost(bool, tag = "11")]
     pub value_kept: bool,
+    /// HOST:PORT of the database that has issued the account; empty: not recorded
+    #[prost(string, tag = "12")]
+    pub server: ::prost::alloc::string::String,
+    /// where the withdrawn account may still have access, and what to do about it
+    #[prost(string, repeated, tag = "13")]
+    pub unreached: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CredentialUse {
@@ -1619,6 +1644,18 @@ pub struct FileRecord {
     /// set with never_confirmed
     #[prost(message, optional, tag = "17")]
     pub copy: ::core::option::Option<UnconfirmedCopy>,
+    /// set once the file is gone, until it is proved that no program has its value
+    #[prost(message, optional, tag = "18")]
+    pub memory: ::core::option::Option<MemoryCopy>,
+}
+/// A value that programs may have in their memory. Its record outlives the task, the node and the secret.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemoryCopy {
+    /// app.service on ember
+    #[prost(string, tag = "1")]
+    pub location: ::prost::alloc::string::String,
+    #[prost(bool, tag = "2")]
+    pub ends_with_task: bool,
 }
 /// A copy of a value whose erasure no worker will confirm. Its record outlives the task, the node and the secret.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1969,7 +2006,7 @@ pub enum CredentialUseEnd {
     Unspecified = 0,
     /// within seconds, or with the running rotation
     Soon = 1,
-    /// after some hours
+    /// at a known time
     Timed = 2,
     /// the current version has the same key or account
     NextRotation = 3,
@@ -4713,6 +4750,9 @@ pub struct CreateSecretRequest {
     /// empty: always
     #[prost(string, tag = "9")]
     pub rotate_hours: ::prost::alloc::string::String,
+    /// absent: one hour
+    #[prost(uint64, optional, tag = "10")]
+    pub retire_after_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateSecretResponse {
@@ -5205,6 +5245,8 @@ pub struct UpdateSecretRequest {
     /// empty: always
     #[prost(string, optional, tag = "12")]
     pub rotate_hours: ::core::option::Option<::prost::alloc::string::String>,
+    #[prost(uint64, optional, tag = "13")]
+    pub retire_after_ms: ::core::option::Option<u64>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct UpdateSecretResponse {
@@ -8865,6 +8907,29 @@ pub struct ReportRequest {
     pub inventory: bool,
     #[prost(message, repeated, tag = "5")]
     pub reads: ::prost::alloc::vec::Vec<ReadReceipt>,
+    #[prost(message, repeated, tag = "6")]
+    pub memory: ::prost::alloc::vec::Vec<MemoryReceipt>,
+}
+/// Whether programs may have the value of a file in their memory. The managers assume so until they get a proof.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MemoryReceipt {
+    #[prost(string, tag = "1")]
+    pub task_id: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub secret_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub version: u32,
+    #[prost(string, tag = "4")]
+    pub target: ::prost::alloc::string::String,
+    /// the proof: the file is erased, and no program has its value
+    #[prost(bool, tag = "5")]
+    pub released: bool,
+    /// the readers do not end with the task
+    #[prost(bool, tag = "6")]
+    pub outlives_task: bool,
+    /// the first few of them: app.service
+    #[prost(string, repeated, tag = "7")]
+    pub programs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Whether the task's program has read a file. Reads by health checks, `exec` and the worker itself do not count.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -121,7 +121,10 @@ impl DispatcherHandler {
     /// While the cluster state still has an older format, the parts of the report that this format cannot store are
     /// omitted. The worker sends them again in its next session.
     fn report_command(&self, node: NodeId, report: WorkerReport, inventory: bool) -> Command {
-        let WorkerReport { tasks, receipts, reads, swarms, syncing } = report;
+        let WorkerReport { tasks, receipts, reads, swarms, syncing, memory } = report;
+        if !memory.is_empty() && self.context.replica.read(|state| state.supports(Feature::MEMORY_COPIES)) {
+            return Command::ReportWithMemory { node, tasks, receipts, reads, inventory, swarms, syncing, memory };
+        }
         if !syncing.is_empty() && self.context.replica.read(|state| state.supports(Feature::SYNCING_REPORTS)) {
             return Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms, syncing };
         }
@@ -135,8 +138,13 @@ impl DispatcherHandler {
     }
 
     /// Records the node's platform and engine for placement constraints, if they have changed and the cluster's
-    /// format can store them. A failure is only logged.
-    async fn record_node_info(&self, node: &NodeId, actor: &Actor, reported_info: &BTreeMap<String, String>) {
+    /// format can store them. They include its boot id, which must be stored before any report of that boot.
+    async fn record_node_info(
+        &self,
+        node: &NodeId,
+        actor: &Actor,
+        reported_info: &BTreeMap<String, String>,
+    ) -> Result<(), Failure> {
         let info: BTreeMap<String, String> = reported_info
             .iter()
             .filter(|(key, value)| key.len() + value.len() <= NODE_INFO_ENTRY_BYTES_MAX)
@@ -145,18 +153,13 @@ impl DispatcherHandler {
             .collect();
         let has_changed =
             self.context.replica.read(|state| state.supports(Feature::NODE_INFO) && *state.node_info(node) != info);
-        if !has_changed {
-            return;
+        if has_changed {
+            self.context.proposer.propose(actor.clone(), Command::SetNodeInfo { node: node.clone(), info }).await?;
         }
-
-        let command = Command::SetNodeInfo { node: node.clone(), info };
-        if let Err(error) = self.context.proposer.propose(actor.clone(), command).await {
-            tracing::warn!(%node, %error, "could not record a node's platform and engine");
-        }
+        Ok(())
     }
 
-    /// Records what a node reports about itself when it opens a session, and marks the node as ready. Fails only if the
-    /// node cannot be marked as ready.
+    /// Records what a node reports about itself when it opens a session, and marks the node as ready.
     async fn record_registration(
         &self,
         node: &NodeId,
@@ -174,7 +177,7 @@ impl DispatcherHandler {
                 tracing::warn!(%node, %error, "could not record a node's hostname and version");
             }
         }
-        self.record_node_info(node, &actor, &request.attributes).await;
+        self.record_node_info(node, &actor, &request.attributes).await?;
 
         let is_ready = stored_node.is_some_and(|stored| stored.state == NodeState::Ready && stored.message.is_empty());
         if !is_ready {
@@ -290,7 +293,10 @@ impl Dispatcher for DispatcherHandler {
         let message = request.into_inner();
         let session_id = message.session_id.clone();
         let is_inventory = message.inventory;
-        let is_empty = message.tasks.is_empty() && message.receipts.is_empty() && message.reads.is_empty();
+        let is_empty = message.tasks.is_empty()
+            && message.receipts.is_empty()
+            && message.reads.is_empty()
+            && message.memory.is_empty();
         // An empty report can be skipped, unless it is an inventory (the full list of the worker's files). An empty
         // inventory says that the worker has no files, which has to be recorded.
         if is_empty && !is_inventory {

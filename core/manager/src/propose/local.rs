@@ -100,6 +100,7 @@ fn must_be_recorded(command: &Command) -> bool {
             | Command::ReportWithReads { .. }
             | Command::ReportWithSwarms { .. }
             | Command::ReportWithSyncing { .. }
+            | Command::ReportWithMemory { .. }
             | Command::SetNodeState { .. }
             | Command::RecordKeys { .. }
             | Command::NoteAccess { .. }

@@ -4,7 +4,7 @@
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::command::{Command, CredentialChange};
-use wardroom_state::model::credential::{Credential, Kind, Use, is_same_role};
+use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Use, is_same_role};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Schedule, Secret};
 use wardroom_state::refusal::Refusal;
@@ -113,29 +113,52 @@ pub(crate) async fn wait_for_previous_account(context: &Context, name_or_id: &st
     withdrawals::wait_briefly_until(context, |state| !is_about_to_be_disabled(state, id)).await;
 }
 
-/// Whether the database account of the secret's previous version is still enabled, but the leader will disable it
-/// within seconds without an operator's help.
+/// Whether the uses of the secret's previous database account, or its disabling, will be over within seconds.
 fn is_about_to_be_disabled(state: &State, id: &SecretId) -> bool {
-    let Some(account) = previous_account(state, id) else { return false };
-    state.running_rotation(id).is_none() && account.failure.is_none() && account.uses.iter().all(Use::is_transient)
+    let Some((key, account)) = previous_account(state, id) else { return false };
+    let ends_by_itself =
+        account.uses.iter().all(|reason| reason.is_transient() || matches!(reason, Use::TimeToGoBack { .. }));
+    let is_needed = state.account_notes(key).is_some_and(|notes| notes.is_needed);
+    state.running_rotation(id).is_none()
+        && account.failure.is_none()
+        && ends_by_itself
+        && (is_needed || kept_for_rollback(state, id).is_none())
+}
+
+/// The secret's previous database account, if only `--retire-after` keeps it enabled.
+pub(crate) fn kept_for_rollback(state: &State, id: &SecretId) -> Option<CredentialKey> {
+    let (key, account) = previous_account(state, id)?;
+    matches!(account.uses[..], [Use::TimeToGoBack { .. }]).then(|| key.clone())
+}
+
+/// Ends the time in which a rollback can return to an account, and waits a few seconds until it is disabled.
+pub(crate) async fn free_for_next_rotation(context: &Context, key: &CredentialKey) {
+    withdrawals::record(context, CredentialChange::NoteNeeded { key: key.clone() }).await;
+    withdrawals::wait_briefly_until(context, |state| !is_about_to_be_disabled(state, &key.secret)).await;
 }
 
 /// Whether the last attempt to disable the database account of the secret's previous version has failed.
 fn has_failed_to_disable(state: &State, id: &SecretId) -> bool {
-    previous_account(state, id).is_some_and(|account| account.failure.is_some())
+    previous_account(state, id).is_some_and(|(_, account)| account.failure.is_some())
 }
 
-/// Finds the newest database account that belongs to an old version of the secret, and can still log in.
-fn previous_account<'a>(state: &'a State, id: &SecretId) -> Option<&'a Credential> {
-    let (_, account) =
-        state.old_credentials(id).rfind(|(key, credential)| key.kind == Kind::Account && credential.works())?;
-    Some(account)
+/// Finds the newest database account that belongs only to old versions of the secret, and can still log in.
+pub(super) fn previous_account<'a>(state: &'a State, id: &SecretId) -> Option<(&'a CredentialKey, &'a Credential)> {
+    state
+        .old_credentials(id)
+        .rfind(|(key, account)| key.kind == Kind::Account && account.works() && !is_current_account(state, id, account))
+}
+
+/// Whether a rollback has returned to this account.
+fn is_current_account(state: &State, id: &SecretId, account: &Credential) -> bool {
+    let current = state.secrets().get(id).and_then(|secret| state.credential_of(id, secret.current?, Kind::Account));
+    current.is_some_and(|current| current.identity.covers(&account.identity))
 }
 
 /// Explains why the database account of the secret's previous version can still log in. Returns `None` if no old
 /// account can.
 fn why_previous_account_is_enabled(state: &State, id: &SecretId) -> Option<String> {
-    let credential = previous_account(state, id)?;
+    let (_, credential) = previous_account(state, id)?;
     let accounts = credential.identity.issued_accounts().join(" and ");
     Some(match &credential.failure {
         Some(failure) => format!("the previous account {accounts} could not be disabled yet: {}", failure.error),
@@ -175,7 +198,7 @@ fn check_may_issue(
 fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i64) -> Result<(), Failure> {
     for version in secret.versions.values().rev().filter(|version| Some(version.number) != secret.current) {
         let may_have_users = match state.credential_of(&secret.id, version.number, Kind::Account) {
-            Some(credential) => uses::must_wait_for_users(credential),
+            Some(account) => uses::must_wait_for_users(account) && !is_current_account(state, &secret.id, account),
             // This version is not tracked as an account, so it is unknown whether it still works. Assume that it does
             // if it still has its value, or if the cluster's format is too old to track accounts.
             None => version.encrypted.is_some() || !identities::supports_credential_records(state),
@@ -185,7 +208,12 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
         }
 
         // Of all the uses, report one that needs the operator's action in preference to one that ends by itself.
-        let uses = uses::uses_of_version(state, secret, version.number, Kind::Account, now_ms);
+        let mut uses = uses::uses_of_version(state, secret, version.number, Kind::Account, now_ms);
+        let recorded = state
+            .credential_of(&secret.id, version.number, Kind::Account)
+            .into_iter()
+            .flat_map(|account| &account.uses);
+        uses.extend(recorded.filter(|reason| uses::is_used_in_other_secret(state, reason, now_ms)).cloned());
         let Some(blocking_use) = uses.iter().min_by_key(|candidate| candidate.is_transient()) else { continue };
         let description = wire::credentials::describe_use(blocking_use, &secret.name, version.number, Kind::Account);
         let advice = if blocking_use.is_transient() { "try again in a few seconds, or see" } else { "next step:" };

@@ -61,8 +61,16 @@ pub(crate) fn track_new_value(
 /// The commands before `rotation` record older versions that are not tracked yet, and refuse the new value if it is a
 /// key that was already revoked at its provider. The commands after it record the new value.
 pub(crate) fn rotation_with_tracking(context: &Context, new: &NewValue<'_>, rotation: Command) -> Vec<Command> {
+    let fingerprint =
+        context.keyring.master_key().fingerprint(&context.config.cluster_id, new.secret.as_str(), new.bytes);
     let (from, has_hook, has_keys) = context.replica.read(|state| {
-        let from = state.secrets().get(new.secret).and_then(issuing_source_path).map(str::to_owned);
+        // After `--rotate-off`, a rollback may return to an account.
+        let same_account = state.credentials_of(new.secret).find_map(|(key, old)| {
+            old.identity.source_path().filter(|_| {
+                state.version(new.secret, key.version).is_some_and(|version| version.fingerprint == fingerprint)
+            })
+        });
+        let from = state.secrets().get(new.secret).and_then(issuing_source_path).or(same_account).map(str::to_owned);
         let has_hook = state.retire_hooks().contains_key(new.secret);
         (from, has_hook, has_credentials(state, new.secret, Kind::Key))
     });
@@ -231,6 +239,7 @@ pub(crate) fn track_stored_versions(context: &Context, id: &SecretId) -> Vec<Com
     if let Some(accounts) = accounts {
         commands.extend(accounts.track(context, id));
     }
+    commands.extend(note_servers(context, id).into_iter().map(Command::Credential));
     commands
 }
 
@@ -261,12 +270,32 @@ pub(crate) fn track_before_revoke(context: &Context, id: &SecretId) -> Vec<Comma
     commands
 }
 
+/// Returns the changes that record which database has issued each account. The source may have been moved since, so
+/// only the value tells, and a revoke deletes that.
+pub(super) fn note_servers(context: &Context, id: &SecretId) -> Vec<CredentialChange> {
+    let accounts: Vec<_> = context.replica.read(|state| {
+        state
+            .credentials_of(id)
+            .filter(|(key, account)| {
+                key.kind == Kind::Account && account.works() && state.supports(Feature::DATABASE_CHECKS)
+            })
+            .filter(|(key, _)| state.account_notes(key).is_none_or(|notes| notes.server.is_empty()))
+            .filter_map(|(key, _)| Some((key.clone(), state.version(id, key.version)?.clone())))
+            .collect()
+    });
+    let changes = accounts.into_iter().filter_map(|(key, version)| {
+        let server = context.hooks.server_in(&decrypt_version(context, id, &version)?)?;
+        Some(CredentialChange::NoteServer { key, server })
+    });
+    changes.collect()
+}
+
 fn track_command(secret: &SecretId, version: &VersionId, identity: Identity) -> Command {
     Command::Credential(CredentialChange::Track { secret: secret.clone(), version: version.clone(), identity })
 }
 
 /// Returns `None` if the version was destroyed or cannot be decrypted.
-fn decrypt_version(context: &Context, id: &SecretId, version: &Version) -> Option<SecretBytes> {
+pub(super) fn decrypt_version(context: &Context, id: &SecretId, version: &Version) -> Option<SecretBytes> {
     secret_values::decrypt(context, id, &version.id, version.encrypted.as_ref()?).ok()
 }
 
@@ -278,7 +307,7 @@ pub(crate) fn key_fingerprint(context: &Context, id: &SecretId, value: &SecretBy
 
 /// Returns the value as the `--trim` option would store it: normalized to UTF-8 text where that applies, and without
 /// trailing line endings.
-fn trim_value(value: &SecretBytes) -> SecretBytes {
+pub(super) fn trim_value(value: &SecretBytes) -> SecretBytes {
     let text = normalize_to_utf8(value.expose());
     let mut bytes = text.as_ref().unwrap_or(value).expose();
     // Remove all trailing line endings, as a hook does if it reads the value with `$(cat)`.

@@ -5,7 +5,8 @@
 //!
 //! A *credential* is a database account, or a key with a retire hook. `identities` records which credential a value is,
 //! `uses` lists what may still use it, and `withdrawals` withdraws it. A database role has two accounts that take
-//! turns, and `accounts` decides when the next one can be issued.
+//! turns, and `accounts` decides when the next one can be issued. `database_checks` asks whether what was withdrawn
+//! stays withdrawn.
 //!
 //! # Guarantees
 //!
@@ -27,11 +28,12 @@
 //! - A withdrawal can be repeated safely, because a leader can fail after the other system has acted.
 //! - The state machine keeps a value from becoming current or being pinned once its withdrawal has started.
 //! - Values are used only where the cluster can see them: in tasks, rendered files and synced Docker Swarms.
-//! - A program that has read a new key no longer uses the old one. A program that has read a new account may keep
-//!   connections with the old one for up to [`uses::CONNECTIONS_MS`].
+//! - A process that has read the old value and then the new one stops using the old one within `--retire-after`.
 
 pub(crate) mod accounts;
+pub(crate) mod database_checks;
 pub(crate) mod due_secrets;
+pub(crate) mod equal_values;
 pub(crate) mod identities;
 pub(crate) mod legacy;
 mod requests;

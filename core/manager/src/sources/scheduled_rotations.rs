@@ -49,6 +49,7 @@ pub(crate) async fn lead(context: Context) {
         biased;
         () = run_jobs(&context) => {}
         () = keep_renewing_credentials(&context) => {}
+        () = super::database_checks::keep_checking(&context) => {}
     }
 }
 
@@ -338,8 +339,8 @@ fn is_polled_from_source(secret: &Secret) -> bool {
 /// Why a secret that is due gets no new value. The state records the text as the failure of its schedule.
 #[derive(Debug, thiserror::Error)]
 enum NewValueError {
-    #[error("hook {name}: {source}")]
-    Hook { name: String, source: io::Error },
+    #[error("hook {name}: {source}{cleanup}")]
+    Hook { name: String, source: io::Error, cleanup: String },
     #[error(transparent)]
     Source(Failure),
     #[error("--rotate-hours: {0}")]
@@ -351,7 +352,7 @@ enum NewValueError {
     #[error(transparent)]
     Template(Failure),
     #[error("{refusal}")]
-    Placeholder { refusal: String },
+    Refused { refusal: String },
     #[error("the new value is the same as the current value")]
     Unchanged,
     /// The value at the source has not changed, but the source has sent a warning that operators should see.
@@ -376,11 +377,15 @@ async fn new_value(context: &Context, secret: &Secret) -> Result<Option<SourceRe
     if let Ok(Some(current_value)) = super::current_value(context, &secret.id)
         && let Some(refusal) = secret_values::placeholder_refusal(secret, &current_value, &reply.value)
     {
-        return Err(NewValueError::Placeholder { refusal });
+        return Err(NewValueError::Refused { refusal });
     }
 
     let master_key = context.keyring.master_key();
     let fingerprint = master_key.fingerprint(&context.config.cluster_id, secret.id.as_str(), &reply.value);
+    let is_new = secret.versions.values().all(|version| version.fingerprint != fingerprint);
+    if is_new && let Some(refusal) = super::equal_values::retirement_refusal(context, &reply.value) {
+        return Err(NewValueError::Refused { refusal });
+    }
     if is_polled_from_source(secret) {
         return accept_polled_value(secret, reply, fingerprint);
     }
@@ -397,10 +402,13 @@ async fn fetch_value(context: &Context, secret: &Secret) -> Result<SourceReply, 
         Some(Schedule::Generate(length)) => {
             wardroom_keys::password(&*context.random, usize::try_from(*length).unwrap_or(usize::MAX))
         }
-        Some(Schedule::Hook(name)) => {
-            let output = context.hooks.generate_with_hook(name, &secret.name).await;
-            output.map_err(|source| NewValueError::Hook { name: name.clone(), source })?
-        }
+        Some(Schedule::Hook(name)) => match context.hooks.generate_with_hook(name, &secret.name).await {
+            Ok(value) => value,
+            Err(failure) => {
+                let cleanup = withdrawals::retire_unused_output(context, secret, &failure.output).await;
+                return Err(NewValueError::Hook { name: name.clone(), source: failure.cause, cleanup });
+            }
+        },
         Some(Schedule::Follow { from, .. }) => {
             let reply = accounts::next_value(context, from, Some(&secret.id), secret.max_age_ms).await;
             return reply.map_err(NewValueError::Source);

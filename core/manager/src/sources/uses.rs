@@ -1,37 +1,32 @@
 //! Lists everything that may still use a version, so that a credential in use is never withdrawn.
 //!
-//! If it is unknown whether a program has a value, the value counts as in use until that program restarts. If the
-//! cluster cannot observe the end of a use, only an operator can end it: by revoking the version, by removing a node by
-//! force, or by declaring that a copy no longer needs to be tracked.
+//! Each place that has ever got the value counts until there is proof of the opposite. Where none can come, only an
+//! operator ends the wait, by revoking the version or by writing off the copy.
 
 use std::collections::BTreeSet;
 
-use wardroom_api::host_files::RESTART_UNIT_COMMAND;
-use wardroom_api::{LostSwarmNode, RESTARTS_LABEL};
-use wardroom_state::State;
-use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Program, Stage, Use};
-use wardroom_state::model::file_record::{FileRecord, FileRecordKey, Reading};
+use wardroom_api::{DEFAULT_RETIRE_AFTER_MS, LostSwarmNode};
+use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Stage, Use};
+use wardroom_state::model::file_record::{FileRecord, FileRecordKey, Readers};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::node::NodeState;
 use wardroom_state::model::rotation::RotationPhase;
 use wardroom_state::model::secret::{Secret, Version};
-use wardroom_state::model::service::{Executor, Reload, ServiceSpec};
-use wardroom_state::model::task::{Task, TaskState};
+use wardroom_state::model::service::ServiceSpec;
+use wardroom_state::model::task::Task;
 use wardroom_state::model::unconfirmed_copy::{Holder, UnconfirmedCopy};
+use wardroom_state::{Feature, State};
 
+use crate::stale_values::PROOF_DELAY_MS;
+use crate::wire::hours::rotation_time_ms;
+use crate::wire::value_origin::ValueOrigin;
 use crate::worklist::earliest;
 
 /// The old value counts as in use for this long after a rotation has ended, because a program may have just read it and
 /// be about to use it.
 const GRACE_MS: i64 = 1_000;
-/// How long a program may stay logged in to its old database account after reading the new credentials, unless it is
-/// restarted.
-///
-/// The old account can live on in child processes or in a connection pool. `MariaDB` closes idle connections after 8
-/// hours, and the program then has to log in again.
-pub(crate) const CONNECTIONS_MS: i64 = 12 * 3_600_000;
 /// At most this many of the things that still use an old credential are recorded and shown to operators.
-const RECORDED_USES_MAX: usize = 5;
+pub(super) const RECORDED_USES_MAX: usize = 5;
 
 /// Lists what may still use an old database account or key. It may be withdrawn only if the list is empty.
 ///
@@ -47,6 +42,16 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
     };
 
     let mut uses = BTreeSet::new();
+    if must_wait_for_users(credential) {
+        // Finding equal values needs the plaintext, so `withdrawals` does it. Here they only have to stay in use.
+        uses.extend(credential.uses.iter().filter(|reason| is_used_in_other_secret(state, reason, now_ms)).cloned());
+        if lacks_successor(state, secret, key) {
+            uses.insert(Use::NoSuccessor);
+        }
+        if let Some(until_ms) = valid_until_ms(state, secret, key, now_ms).filter(|until_ms| *until_ms > now_ms) {
+            uses.insert(Use::TimeToGoBack { until_ms });
+        }
+    }
     // Collect the uses of the versions that have the same key or account, including the version of `key` itself. Skip
     // those that have stopped working, were revoked, or are already being withdrawn.
     for (other_key, other) in state.credentials_of(&key.secret) {
@@ -62,6 +67,62 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
         }
     }
     most_important_uses(uses)
+}
+
+/// Whether `reason` names a version of another secret that is still in use, or kept valid for a rollback.
+pub(super) fn is_used_in_other_secret(state: &State, reason: &Use, now_ms: i64) -> bool {
+    let Use::OtherSecret { id, version, .. } = reason else { return false };
+    let Some(other) = state.secrets().get(id) else { return false };
+    let key = CredentialKey { secret: id.clone(), version: *version, kind: Kind::Key };
+
+    let waits_there = state.credential(&key).is_some_and(must_wait_for_users)
+        && (lacks_successor(state, other, &key) || valid_until_ms(state, other, &key, now_ms) > Some(now_ms));
+    waits_there
+        || uses_of_version(state, other, *version, Kind::Key, now_ms)
+            .iter()
+            .any(|reason| *reason != Use::FailedRotation)
+}
+
+/// Whether the current value cannot take the credential's place, because its issuer has never heard of it.
+fn lacks_successor(state: &State, secret: &Secret, key: &CredentialKey) -> bool {
+    let Some(current) = secret.current else { return false };
+    let is_generated = |number| {
+        secret
+            .versions
+            .get(&number)
+            .is_some_and(|version| ValueOrigin::of_version(&version.id) == ValueOrigin::Generated)
+    };
+    match key.kind {
+        Kind::Key => is_generated(current) && !is_generated(key.version),
+        Kind::Account => state.credential_of(&secret.id, current, Kind::Account).is_none(),
+    }
+}
+
+/// Until when a replaced credential stays valid so that an operator can go back to it. Returns `None` if it does not,
+/// or while the rotation that decides this is running.
+fn valid_until_ms(state: &State, secret: &Secret, key: &CredentialKey, now_ms: i64) -> Option<i64> {
+    let version = secret.versions.get(&key.version).filter(|version| version.is_old())?;
+    let mut replaced_at_ms = version.state_since_ms;
+    for rotation in state.rotations_of(&secret.id) {
+        let has_replaced_it = rotation.from == Some(key.version);
+        if !rotation.phase.is_final() || (has_replaced_it && state.erases_old(&rotation.id)) {
+            return None;
+        }
+        if has_replaced_it || rotation.to == key.version {
+            replaced_at_ms = replaced_at_ms.max(rotation.finished_at_ms);
+        }
+    }
+    let wait_ms = state.retire_after_ms(&secret.id).unwrap_or(DEFAULT_RETIRE_AFTER_MS);
+    let until_ms = replaced_at_ms.saturating_add_unsigned(wait_ms);
+    if key.kind == Kind::Key {
+        return Some(until_ms);
+    }
+
+    // Older managers cannot record that a rotation needs the account.
+    let is_needed =
+        !state.supports(Feature::RETIRE_AFTER) || state.account_notes(key).is_some_and(|notes| notes.is_needed);
+    let is_refused = state.database_check(&secret.id).is_some_and(|check| check.refused_version == Some(key.version));
+    if is_needed || is_refused { None } else { earliest(Some(until_ms), rotation_time_ms(state, secret, now_ms)) }
 }
 
 /// Whether withdrawing this credential has to wait until no program uses it.
@@ -81,7 +142,7 @@ fn most_important_uses(uses: BTreeSet<Use>) -> Vec<Use> {
         return vec![current.clone()];
     }
     let mut uses = Vec::from_iter(uses);
-    uses.sort_by_key(Use::is_transient);
+    uses.sort_by_key(|reason| (reason.is_transient(), matches!(reason, Use::TimeToGoBack { .. })));
     uses.truncate(RECORDED_USES_MAX);
     uses
 }
@@ -114,7 +175,7 @@ pub(crate) fn uses_of_version(state: &State, secret: &Secret, version: u32, kind
         return BTreeSet::from([Use::Rotation]);
     }
 
-    let mut uses = holders_of_version(state, &secret.id, version, kind, now_ms);
+    let mut uses = holders_of_version(state, &secret.id, version, now_ms);
     if grace_ends_ms(state, &secret.id) > now_ms {
         uses.insert(Use::Rotation);
     }
@@ -129,19 +190,24 @@ pub(crate) fn uses_of_version(state: &State, secret: &Secret, version: u32, kind
     uses
 }
 
-/// Returns the next time at which one of the secret's `uses` times out, such as the grace period after a rotation.
-/// Returns `None` if none of them will.
+/// Returns the next time at which one of the secret's `uses` times out, or `None` if none of them will.
 pub(crate) fn next_timeout_ms(state: &State, id: &SecretId, uses: &[Use], now_ms: i64) -> Option<i64> {
-    let grace_ends_ms = grace_ends_ms(state, id);
-    let mut timeout_ms = (grace_ends_ms > now_ms).then_some(grace_ends_ms);
+    let mut times = vec![grace_ends_ms(state, id)];
     for reason in uses {
-        if let Use::Connections { until_ms, .. } = *reason
-            && until_ms > now_ms
-        {
-            timeout_ms = earliest(timeout_ms, Some(until_ms));
+        match reason {
+            Use::TimeToGoBack { until_ms } => times.push(*until_ms),
+            Use::Rotation if state.running_rotation(id).is_none() => {
+                times.extend(state.file_records_of_secret(id).map(|(_, record)| proof_due_ms(record)));
+            }
+            Use::OtherSecret { id, version, .. } => {
+                let key = CredentialKey { secret: id.clone(), version: *version, kind: Kind::Key };
+                times.push(grace_ends_ms(state, id));
+                times.extend(state.secrets().get(id).and_then(|other| valid_until_ms(state, other, &key, now_ms)));
+            }
+            _ => {}
         }
     }
-    timeout_ms
+    times.into_iter().filter(|at_ms| *at_ms > now_ms).min()
 }
 
 /// Until when the secret's old value counts as in use just because a rotation has ended moments ago. Returns 0 if the
@@ -152,9 +218,8 @@ fn grace_ends_ms(state: &State, id: &SecretId) -> i64 {
 }
 
 /// Lists the services, tasks, programs and other places that may still hold this version of the secret. Unlike
-/// `uses_of_version`, it does not count a rotation that could go back to the version. `kind` says whether the value is
-/// a database account or a key.
-pub(crate) fn holders_of_version(state: &State, id: &SecretId, version: u32, kind: Kind, now_ms: i64) -> BTreeSet<Use> {
+/// `uses_of_version`, it does not count a rotation that could go back to the version.
+pub(crate) fn holders_of_version(state: &State, id: &SecretId, version: u32, now_ms: i64) -> BTreeSet<Use> {
     let mut uses = BTreeSet::new();
     for service in state.services_with(id) {
         if pins_version(&service.spec, id, version) {
@@ -175,10 +240,8 @@ pub(crate) fn holders_of_version(state: &State, id: &SecretId, version: u32, kin
         // An unconfirmed copy is one that no worker controls, such as a rendered file or a Docker Swarm's secret.
         if let Some(copy) = state.unconfirmed_copy(key) {
             uses.extend(uses_of_unconfirmed_copy(copy));
-        } else if let Some(task) = state.tasks().get(&key.task)
-            && let Some(reason) = use_of_file(&TaskFile { state, task, key, record }, kind, now_ms)
-        {
-            uses.insert(reason);
+        } else {
+            uses.extend(use_of_file(state, key, record, now_ms));
         }
     }
     uses
@@ -189,7 +252,7 @@ fn pins_version(spec: &ServiceSpec, secret: &SecretId, version: u32) -> bool {
 }
 
 /// Lists what may still use a copy of a value outside the workers' control, such as a rendered file or a Docker Swarm's
-/// secret. Copies on removed nodes and lost runners do not count as uses.
+/// secret.
 fn uses_of_unconfirmed_copy(copy: &UnconfirmedCopy) -> Vec<Use> {
     match &copy.holder {
         // `Others` stands for the copies that are too many to list, which may include rendered files.
@@ -201,159 +264,35 @@ fn uses_of_unconfirmed_copy(copy: &UnconfirmedCopy) -> Vec<Use> {
             let nodes = down_nodes.map(|hostname| Use::SwarmNode { hostname: hostname.clone() });
             services.chain(nodes).collect()
         }
-        Holder::RemovedNode | Holder::LostRunner { .. } => Vec::new(),
+        Holder::RemovedNode | Holder::LostRunner { .. } => vec![Use::LostCopy { location: copy.location() }],
     }
 }
 
-/// One of a task's secret files, which may already be erased, with the state's record of it.
-struct TaskFile<'a> {
-    state: &'a State,
-    task: &'a Task,
-    key: &'a FileRecordKey,
-    record: &'a FileRecord,
-}
-
-/// Returns how the value of `file` may still be in use, or `None` if it is not. Either the file still exists, or a
-/// program has the value in memory.
-///
-/// If the file's node is down, the result says so instead, because the use cannot end until the node returns.
-fn use_of_file(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
-    let TaskFile { state, task, key, record } = *file;
-    let reason = if record.is_live() {
-        Use::Task { service: service_name(state, task) }
-    } else {
-        use_in_memory(file, kind, now_ms)?
+/// Returns how the value of a file may still be in use: the file exists, or a program may have it in memory.
+fn use_of_file(state: &State, key: &FileRecordKey, record: &FileRecord, now_ms: i64) -> Option<Use> {
+    let in_memory = if record.is_live() { None } else { Some(state.memory_copy(key)?) };
+    if let Some(node) = state.nodes().get(&key.node)
+        && node.state == NodeState::Down
+        && !node.has_left()
+    {
+        return Some(Use::NodeDown { hostname: node.hostname.clone() });
+    }
+    let task = state.tasks().get(&key.task);
+    let Some(copy) = in_memory else { return task.map(|task| Use::Task { service: service_name(state, task) }) };
+    if now_ms < proof_due_ms(record) {
+        return Some(Use::Rotation);
+    }
+    let service = match task.filter(|task| copy.readers == Readers::Task && !task.status.state.is_final()) {
+        Some(stopping) if !stopping.is_live() => return Some(Use::Task { service: service_name(state, stopping) }),
+        Some(task) => state.services().get(&task.service).filter(|service| !service.spec.one_off),
+        None => None,
     };
-
-    match state.nodes().get(&key.node) {
-        Some(node) if node.state == NodeState::Down => Some(Use::NodeDown { hostname: node.hostname.clone() }),
-        // The node was removed from the cluster. Do not wait for its programs, because nothing will ever be reported
-        // about them.
-        None if !record.is_live() => None,
-        _ => Some(reason),
-    }
+    Some(Use::InMemory { location: copy.location(), service: service.map(|service| service.spec.name.clone()) })
 }
 
-/// Returns how a program may still use the value of a file that has been erased, or `None` if no program can.
-fn use_in_memory(file: &TaskFile<'_>, kind: Kind, now_ms: i64) -> Option<Use> {
-    let TaskFile { state, task, key, .. } = *file;
-    let spec = state.services().get(&task.service).map(|service| &service.spec);
-    // A Docker Swarm's uses are reported separately, and a systemd unit was stopped before its file was erased.
-    if state.syncs_swarm(task) || spec.is_some_and(restarts_systemd_unit) {
-        return None;
-    }
-
-    // A service that only writes files serves programs that the host starts. Without a reload hook, nothing restarts
-    // those programs when the task is replaced. So consider the reads of all the service's tasks on that node.
-    let program_outlives_task = spec.is_some_and(|spec| serves_host_programs(spec) && spec.run.reload.is_none());
-    let tasks: Vec<&Task> = if program_outlives_task {
-        state.tasks_on(&key.node).filter(|other| other.service == task.service).collect()
-    } else {
-        vec![task]
-    };
-    let running_task = tasks.iter().find(|task| may_be_running(state, task))?;
-
-    let is_restartable = !program_outlives_task && spec.is_some_and(|spec| !spec.one_off);
-    let program = Program { service: service_name(state, task), is_restartable };
-    let last_read = find_last_read(state, &tasks, &key.target);
-    let reason = use_by_running_program(file, program, last_read.as_ref(), kind, now_ms)?;
-
-    // If the task is already stopping, report just the task and not its program. That use ends by itself, so the
-    // operator need not act.
-    if running_task.is_live() { Some(reason) } else { Some(Use::Task { service: service_name(state, task) }) }
-}
-
-/// Decides whether a running program may still use the value of a file that has been erased, based on the reads that
-/// its worker has reported. Returns `None` if it does not.
-///
-/// `last_read` is the program's most recent read of that file name, in any version.
-fn use_by_running_program(
-    file: &TaskFile<'_>,
-    program: Program,
-    last_read: Option<&LastRead<'_>>,
-    kind: Kind,
-    now_ms: i64,
-) -> Option<Use> {
-    let TaskFile { state, task, key, record } = *file;
-    let spec = state.services().get(&task.service).map(|service| &service.spec);
-    match state.reading(key) {
-        // The program has read this version, and no other version since.
-        Some(Reading::Read(_)) if last_read.is_some_and(|read| read.key == key) => return Some(Use::Read(program)),
-        // The worker could not tell whether the program read this version, and the program has not read a later one.
-        // Assume that it uses this version.
-        None if !last_read.is_some_and(|read| read.supersedes(key, record)) => return Some(Use::MaybeRead(program)),
-        // The worker watched the file, and the task's own program never read it. That proves nothing if the service
-        // only writes files for programs that the host starts.
-        Some(Reading::Watched) if !spec.is_some_and(serves_host_programs) => return None,
-        _ => {}
-    }
-
-    // In all other cases the program may have had this version, but has switched to another one. An old key is unused
-    // from then on. Open connections may still use an old database account, unless each change restarts the program.
-    let restarts_on_change = spec.is_some_and(|spec| spec.labels.contains_key(RESTARTS_LABEL));
-    if kind == Kind::Key || restarts_on_change {
-        return None;
-    }
-    let switched_at_ms = match last_read {
-        Some(read) => read.at_ms.max(record.since_ms),
-        None => record.since_ms,
-    };
-    let until_ms = switched_at_ms.saturating_add(CONNECTIONS_MS);
-    (until_ms > now_ms).then_some(Use::Connections { program, until_ms })
-}
-
-/// Whether the service only writes files, which are read by programs that the host starts.
-fn serves_host_programs(spec: &ServiceSpec) -> bool {
-    spec.run.executor == Executor::Files && !spec.one_off
-}
-
-/// Whether the task's program may still be running.
-///
-/// An orphaned task was given up because its node was down, so nobody has seen it end. It counts as running until its
-/// worker confirms that its files are erased.
-fn may_be_running(state: &State, task: &Task) -> bool {
-    match task.status.state {
-        TaskState::Orphaned => state.file_records_of_task(&task.id).any(|(_, record)| record.is_live()),
-        other => !other.is_final(),
-    }
-}
-
-/// Whether the service's reload hook restarts a systemd unit. Such a unit is stopped before an old file is erased, so
-/// it cannot still have the old value in memory.
-fn restarts_systemd_unit(spec: &ServiceSpec) -> bool {
-    let Some(Reload::Command(args)) = &spec.run.reload else { return false };
-    args.split_last().is_some_and(|(_unit, command)| command == RESTART_UNIT_COMMAND)
-}
-
-/// A program's read of a secret file. The derived order sorts reads by time. If two have the same time, the read of a
-/// file that still exists counts as the later one.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct LastRead<'a> {
-    at_ms: i64,
-    is_present: bool,
-    key: &'a FileRecordKey,
-}
-
-impl LastRead<'_> {
-    /// Whether this read of a secret file shows that the program no longer uses the value of an erased file.
-    ///
-    /// Comparing the times is not enough: an erasure is recorded only when the worker's confirmation arrives, which can
-    /// be after the program has read the next version.
-    fn supersedes(&self, erased_key: &FileRecordKey, erased_record: &FileRecord) -> bool {
-        let is_newer_version = self.key.secret == erased_key.secret && self.key.version > erased_key.version;
-        (self.is_present && is_newer_version) || self.at_ms >= erased_record.since_ms
-    }
-}
-
-/// Finds the most recent read of any version of the file `target` by any of the tasks.
-fn find_last_read<'a>(state: &'a State, tasks: &[&Task], target: &str) -> Option<LastRead<'a>> {
-    let file_records = tasks.iter().flat_map(|task| state.file_records_of_task(&task.id));
-    let reads =
-        file_records.filter(|(key, _)| key.target == target).filter_map(|(key, record)| match state.reading(key)? {
-            Reading::Read(at_ms) => Some(LastRead { at_ms, is_present: record.is_live(), key }),
-            Reading::Watched => None, // the worker has seen no read
-        });
-    reads.max()
+/// Until when the proof about an erased file may be on its way, so that no operator should be asked to act.
+fn proof_due_ms(record: &FileRecord) -> i64 {
+    record.since_ms.saturating_add(PROOF_DELAY_MS)
 }
 
 /// The name of the task's service. If the service was removed, the name is derived from the task's name.

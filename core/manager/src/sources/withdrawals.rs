@@ -4,16 +4,18 @@
 use std::time::Duration;
 
 use wardroom_api::v1;
-use wardroom_state::State;
+use wardroom_keys::SecretBytes;
 use wardroom_state::command::{Command, CredentialChange, Statements, StepResult};
 use wardroom_state::model::credential::{Credential, CredentialKey, Identity, Kind, Use};
 use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::secret::Secret;
+use wardroom_state::{Feature, State};
 
 use crate::context::Context;
 use crate::hooks::{AccountStep, OldValue, SourceOperation};
 use crate::replica::next_change;
 use crate::sources::requests::{SourcePath, source_name};
-use crate::sources::{identities, uses};
+use crate::sources::{database_checks, equal_values, identities, uses};
 use crate::wire::error::Failure;
 use crate::worklist::earliest;
 use crate::{secret_values, wire};
@@ -56,8 +58,10 @@ pub(super) fn next_step(state: &State, id: &SecretId, now_ms: i64) -> NextStep {
                 Some(at_ms) if at_ms > now_ms => wake_at_ms = earliest(wake_at_ms, Some(at_ms)),
                 _ => return NextStep::Withdraw(key.clone()),
             }
-        } else if uses == credential.uses {
-            // The state already lists these uses, so just wait until one of them ends.
+        } else if uses == credential.uses
+            || !can_record(state, &CredentialChange::Wait { key: key.clone(), uses: uses.clone() })
+        {
+            // There is nothing to record, so just wait until one of them ends.
             wake_at_ms = earliest(wake_at_ms, uses::next_timeout_ms(state, id, &uses, now_ms));
         } else {
             return NextStep::RecordUses(key.clone(), uses);
@@ -76,8 +80,16 @@ fn retry_at_ms(state: &State, credential: &Credential) -> Option<i64> {
     if was_interrupted || was_in_use_until_now || time_was_set_back { None } else { credential.retry_at_ms() }
 }
 
+/// Whether all managers can read the change.
+fn can_record(state: &State, change: &CredentialChange) -> bool {
+    change.format() <= state.format()
+}
+
 /// Commits a change to what the cluster state records about a database account or key. Returns whether that succeeded.
 pub(super) async fn record(context: &Context, change: CredentialChange) -> bool {
+    if !context.replica.read(|state| can_record(state, &change)) {
+        return false;
+    }
     match context.proposer.propose_as_system(Command::Credential(change)).await {
         Ok(_) => true,
         Err(error) => {
@@ -94,6 +106,18 @@ pub(super) async fn record(context: &Context, change: CredentialChange) -> bool 
 /// value in between. Returns `false` if the start or the result could not be committed. A failed attempt whose result
 /// was committed gives `true`.
 pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
+    if context.replica.read(|state| state.credential(key).is_some_and(uses::must_wait_for_users)) {
+        let mut uses = equal_values::uses_of_version(context, &key.secret, key.version);
+        uses.truncate(uses::RECORDED_USES_MAX);
+        if !uses.is_empty() {
+            return record(context, CredentialChange::Wait { key: key.clone(), uses }).await;
+        }
+    }
+    for change in identities::note_servers(context, &key.secret) {
+        if !record(context, change).await {
+            return false;
+        }
+    }
     if !record(context, CredentialChange::Begin { key: key.clone() }).await {
         return false;
     }
@@ -103,7 +127,7 @@ pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
     });
     let Some((credential, is_enabled)) = stored else { return true };
 
-    let result = match credential.identity.source_path() {
+    let mut result = match credential.identity.source_path() {
         Some(from) if is_enabled => close_accounts(context, from, &credential.identity.accounts()).await,
         // The account is already disabled, so only end its sessions. Disabling it again would be wrong, because a
         // rotation may have given it a new password since.
@@ -115,6 +139,17 @@ pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
         },
     };
 
+    let checked_role = credential.identity.source_path().filter(|_| {
+        !matches!(result, StepResult::StillWorks { .. })
+            && context.replica.read(|state| state.supports(Feature::DATABASE_CHECKS))
+    });
+    if let Some(from) = checked_role {
+        if let Some(unfinished) = note_unreached_servers(context, key, &credential, from).await {
+            result = unfinished;
+        }
+        // The result of the withdrawal has to say whether the role itself can log in.
+        let _ = database_checks::check(context, &key.secret, from).await;
+    }
     if let StepResult::StillWorks { error, .. } | StepResult::SessionsRemain { error, .. } = &result {
         tracing::warn!(
             secret = credential.secret_name,
@@ -124,6 +159,53 @@ pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
         );
     }
     record(context, CredentialChange::End { key: key.clone(), result }).await
+}
+
+/// Records where disabling an account at its source has had no effect: on standbys, and on the server that has issued
+/// it if the source was moved. Returns a result if the withdrawal must not count as finished.
+async fn note_unreached_servers(
+    context: &Context,
+    key: &CredentialKey,
+    credential: &Credential,
+    from: &str,
+) -> Option<StepResult> {
+    let statements = |step| manual_statements(context, from, &credential.identity.issued_accounts(), step);
+    let sql = |step| statements(step).into_values().collect::<Vec<_>>().join(" ");
+    let found = match SourcePath::resolve(context, from).ok()?.request(context, SourceOperation::Inspect).await {
+        Ok(reply) => reply.inspection,
+        Err(failure) => {
+            return Some(StepResult::SessionsRemain {
+                error: failure.to_string(),
+                sql: statements(AccountStep::EndSessions),
+            });
+        }
+    };
+    let asked = &found.server;
+    let issuer = context.replica.read(|state| state.account_notes(key).map(|notes| notes.server.clone()));
+    let mut unreached = Vec::new();
+    if let Some(issuer) = issuer.filter(|issuer| !issuer.is_empty() && issuer != asked) {
+        let error = format!("{issuer} has issued the account, but the source has moved to {asked}");
+        // The next rotation must not wait for a server that may be gone. A removed secret has no next rotation, and no
+        // other way to show this.
+        if context.replica.read(|state| !state.secrets().contains_key(&key.secret)) {
+            return Some(StepResult::StillWorks { error, sql: statements(AccountStep::Disable) });
+        }
+        unreached.push(format!(
+            "{error}; at {issuer}, run: {} {}",
+            sql(AccountStep::Disable),
+            sql(AccountStep::EndSessions)
+        ));
+    }
+    if found.has_standbys {
+        unreached.push(format!(
+            "sessions on the standbys of {asked} go on; on each, run: {}",
+            sql(AccountStep::EndSessions)
+        ));
+    }
+    if unreached.is_empty() || record(context, CredentialChange::NoteUnreached { key: key.clone(), unreached }).await {
+        return None;
+    }
+    Some(StepResult::SessionsRemain { error: "the result was not recorded".to_owned(), sql: Statements::new() })
 }
 
 /// Whether the key or accounts in `identity` are still accepted by the external system, according to the records of any
@@ -150,8 +232,28 @@ async fn run_retire_hook(context: &Context, key: &CredentialKey, credential: &Cr
 
     let bytes =
         secret_values::decrypt(context, &key.secret, &version_id, &encrypted).map_err(|error| error.to_string())?;
+    let fingerprint = equal_values::shared_fingerprint(context, &bytes);
     let old_value = OldValue { secret: &credential.secret_name, version: key.version, bytes: &bytes };
-    context.hooks.retire(&hook, old_value).await.map_err(|error| error.to_string())
+    context.hooks.retire(&hook, old_value).await.map_err(|error| error.to_string())?;
+    drop(bytes);
+    record(context, CredentialChange::NoteRetired { fingerprint }).await;
+    Ok(())
+}
+
+/// Retires what a rotate hook has written before it failed, because nobody else knows of that key. Returns the result
+/// as the end of a sentence.
+pub(super) async fn retire_unused_output(context: &Context, secret: &Secret, output: &SecretBytes) -> String {
+    if identities::trim_value(output).is_empty() || !equal_values::versions_with_value(context, output).is_empty() {
+        return String::new();
+    }
+    let hook = context.replica.read(|state| state.retire_hooks().get(&secret.id).map(|hook| hook.name.clone()));
+    let value = OldValue { secret: &secret.name, version: 0, bytes: output };
+    match hook {
+        Some(hook) if context.hooks.retire(&hook, value).await.is_ok() => {
+            format!("; hook {hook} has retired the value that it wrote")
+        }
+        _ => "; it wrote a value that may be valid, so revoke that at the provider".to_owned(),
+    }
 }
 
 /// Disables the accounts of the database role `from`, and then ends their sessions.

@@ -29,6 +29,8 @@ pub(crate) enum NeedsUpgrade {
     RetireHook,
     #[error("hours for rotations can be set only once every manager runs this release")]
     RotateHours,
+    #[error("--retire-after and the rollback of an account work only once every manager runs this release")]
+    RetireAfter,
 }
 
 impl NeedsUpgrade {
@@ -45,6 +47,7 @@ impl NeedsUpgrade {
             Self::CopyTracking => Feature::UNCONFIRMED_COPIES,
             Self::RetireHook => Feature::RETIRE_HOOKS,
             Self::RotateHours => Feature::ROTATE_HOURS,
+            Self::RetireAfter => Feature::RETIRE_AFTER,
         };
         if state.supports(feature) { Ok(()) } else { Err(self) }
     }

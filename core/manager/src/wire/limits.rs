@@ -67,6 +67,7 @@ pub(super) fn check_report(report: &v1::ReportRequest) -> Result<(), Failure> {
         if report.inventory { ("an inventory", INVENTORY_ITEMS_MAX) } else { ("a report", REPORT_ITEMS_MAX) };
     check_at_most(report.tasks.len(), limit, what, "tasks")?;
     check_at_most(report.receipts.len(), limit, what, "receipts")?;
+    check_at_most(report.memory.len(), limit, what, "memory receipts")?;
     check_at_most(report.reads.len(), limit, what, "read receipts")
 }
 

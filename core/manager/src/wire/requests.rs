@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::v1;
-use wardroom_state::command::{ReadReceipt, Receipt, SwarmReport, TaskReport};
+use wardroom_state::command::{MemoryReceipt, ReadReceipt, Receipt, SwarmReport, TaskReport};
 use wardroom_state::model::constraint::Constraint;
 use wardroom_state::model::file_record::{FileRecordState, Reading};
 use wardroom_state::model::ids::{SecretId, TaskId};
@@ -185,7 +185,17 @@ pub(crate) fn report_from_proto(mut report: v1::ReportRequest, now_ms: i64) -> R
     let tasks = report.tasks.into_iter().map(task_report_from_proto).collect::<Result<_, _>>()?;
     let receipts = report.receipts.into_iter().map(receipt_from_proto).collect::<Result<_, _>>()?;
     let reads = report.reads.into_iter().map(|read| read_receipt_from_proto(read, now_ms)).collect::<Result<_, _>>()?;
-    Ok(WorkerReport { tasks, receipts, reads, swarms, syncing })
+    let memory = report.memory.into_iter().map(memory_receipt_from_proto).collect::<Result<_, _>>()?;
+    Ok(WorkerReport { tasks, receipts, reads, swarms, syncing, memory })
+}
+
+fn memory_receipt_from_proto(receipt: v1::MemoryReceipt) -> Result<MemoryReceipt, Failure> {
+    let v1::MemoryReceipt { task_id, secret_id, version, target, released, outlives_task, programs } = receipt;
+    limits::check_id("task", &task_id)?;
+    limits::check_id("secret", &secret_id)?;
+    limits::check_target(&target)?;
+    let (task, secret) = (TaskId::new(task_id), SecretId::new(secret_id));
+    Ok(MemoryReceipt { task, secret, version, target, is_released: released, outlives_task, programs })
 }
 
 /// A worker's report, checked and converted to the state's types.
@@ -195,6 +205,7 @@ pub(crate) struct WorkerReport {
     pub(crate) reads: Vec<ReadReceipt>,
     pub(crate) swarms: Vec<SwarmReport>,
     pub(crate) syncing: BTreeMap<TaskId, Syncing>,
+    pub(crate) memory: Vec<MemoryReceipt>,
 }
 
 /// Converts a worker's report about whether a program has read a secret file. The worker says only how long ago the

@@ -6,7 +6,7 @@ use wardroom_api::v1;
 use wardroom_keys::hex;
 use wardroom_state::State;
 use wardroom_state::model::credential::Kind;
-use wardroom_state::model::file_record::{FileRecord, FileRecordKey, FileRecordState, Reading};
+use wardroom_state::model::file_record::{FileRecord, FileRecordKey, FileRecordState, Readers, Reading};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::rotation::Rotation;
 use wardroom_state::model::secret::{Schedule, Secret, Template, Version};
@@ -43,6 +43,8 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
     proto.credentials =
         credentials.map(|(key, credential)| credentials::credential_to_proto(state, key, credential)).collect();
     state.rotate_hours(&secret.id).unwrap_or_default().clone_into(&mut proto.rotate_hours);
+    proto.retire_after_ms = state.retire_after_ms(&secret.id);
+    proto.database_check = state.database_check(&secret.id).map(credentials::database_check_to_proto);
     proto.due_at_ms = hours::rotation_time_ms(state, secret, state.at_ms()).unwrap_or(0);
     proto.into()
 }
@@ -81,6 +83,8 @@ pub(crate) fn secret_basics_to_proto(secret: &Secret) -> v1::Secret {
         credentials: Vec::new(),
         rotate_hours: String::new(),
         due_at_ms: 0,
+        retire_after_ms: None,
+        database_check: None,
     })
 }
 
@@ -177,6 +181,9 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
     };
     let is_unconfirmed = file_record.state == FileRecordState::Unconfirmed;
     let copy = is_unconfirmed.then(|| unconfirmed_copy_to_proto(state, key));
+    let memory = if file_record.is_live() { None } else { state.memory_copy(key) };
+    let memory =
+        memory.map(|copy| v1::MemoryCopy { location: copy.location(), ends_with_task: copy.readers == Readers::Task });
     copy_fields!(file_record => v1::FileRecord [since_ms verified message erasure_pending] {
         node_id: key.node.to_string(),
         task_id: key.task.to_string(),
@@ -192,6 +199,7 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
         assumed: false,
         never_confirmed: is_unconfirmed,
         copy,
+        memory,
     })
     .into()
 }
@@ -201,6 +209,9 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
 fn task_name(state: &State, key: &FileRecordKey) -> String {
     if let Some(task) = state.tasks().get(&key.task) {
         return task.name.clone();
+    }
+    if let Some(copy) = state.memory_copy(key) {
+        return copy.task_name.clone();
     }
     state.unconfirmed_copy(key).map(|copy| copy.task_name.clone()).unwrap_or_default()
 }

@@ -238,10 +238,14 @@ struct FakeHooks {
 }
 
 impl Hooks for FakeHooks {
-    fn generate_with_hook<'a>(&'a self, hook: &'a str, secret: &'a str) -> BoxFuture<'a, std::io::Result<SecretBytes>> {
+    fn generate_with_hook<'a>(
+        &'a self,
+        hook: &'a str,
+        secret: &'a str,
+    ) -> BoxFuture<'a, Result<SecretBytes, wardroom_manager::HookFailure>> {
         let result = match hook {
             "give" => Ok(SecretBytes::new(format!("given to {secret}").into_bytes())),
-            _ => Err(std::io::Error::other("it failed with exit status: 1")),
+            _ => Err(std::io::Error::other("it failed with exit status: 1").into()),
         };
         std::future::ready(result).boxed()
     }

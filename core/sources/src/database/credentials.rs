@@ -152,6 +152,17 @@ pub(super) fn parse_credentials(value: &SecretBytes) -> Option<(&str, &str)> {
     }
 }
 
+/// Extracts the `HOST:PORT` of the database from a secret value that wardroom has built.
+pub fn server_in(value: &SecretBytes) -> Option<String> {
+    let text = std::str::from_utf8(value.expose()).ok()?;
+    let (host, port) = match text.bytes().next()? {
+        b'{' => (text_between(text, "\"host\":\"", '"')?, text_between(text, "\"port\":", ',')?),
+        b'[' => (text_between(text, "\nhost=", '\n')?, text_between(text, "\nport=", '\n')?),
+        _ => text.rsplit_once('@')?.1.split('/').next()?.rsplit_once(':')?,
+    };
+    Some(format!("{host}:{}", port.parse::<u16>().ok()?))
+}
+
 /// Returns the text after the first `start`, up to the next `end` or to the end of the text.
 fn text_between<'t>(text: &'t str, start: &str, end: char) -> Option<&'t str> {
     let (_, after_start) = text.split_once(start)?;
@@ -176,6 +187,7 @@ mod tests {
                 let server = Server { host: "app_1", port: 5432, database: "shop", tls };
                 let value = RolePath { engine, role: "app", format }.format_credentials(&server, "app_2", "Aa1-00");
                 assert_eq!(parse_credentials(&value), Some(("app_2", "Aa1-00")));
+                assert_eq!(server_in(&value).as_deref(), Some("app_1:5432"));
                 let text = String::from_utf8_lossy(value.expose());
                 assert!(if tls == Tls::Always { text.contains(option) } else { !text.contains("ssl") }, "{text}");
             }

@@ -9,6 +9,7 @@
 //! progress has to be recorded, and the next attempt simply starts from the beginning.
 
 mod credentials;
+pub(crate) mod inspection;
 mod mariadb;
 mod postgres;
 mod server;
@@ -25,6 +26,8 @@ use zeroize::Zeroizing;
 use crate::{Definition, Key, Kind, NewValue, NewValueRequest, SourceError, SourceRequest, sanitize};
 use credentials::RolePath;
 use server::Server;
+
+pub use self::credentials::server_in;
 
 /// How long wardroom waits for the sessions of a disabled account to end.
 const SESSIONS_END_TIMEOUT: Duration = Duration::from_secs(4);
@@ -176,9 +179,7 @@ pub(crate) async fn create_credentials(
     account.check_belongs_to_nobody_else(role_path.role)?;
 
     let password = generate_password(value_request.random_bytes);
-    // A lifetime of twice the secret's maximum age leaves time for a rotation that is late.
-    let lifetime =
-        has_expire_accounts_option(request).then(|| value_request.max_age.saturating_mul(2).min(PASSWORD_LIFETIME_MAX));
+    let lifetime = password_lifetime(request, value_request.max_age);
     let other_account = other_account(&accounts, account);
     let credentials = NewCredentials { role: role_path.role, account, other_account, password: &password, lifetime };
 
@@ -195,6 +196,11 @@ pub(crate) async fn create_credentials(
 
     let value = role_path.format_credentials(&Server::for_source(request)?, &account.name, &password);
     Ok(NewValue { value, expires_at_ms })
+}
+
+/// How long a password works, or `None` if it does not expire. Twice the maximum age leaves time for a late rotation.
+fn password_lifetime(request: &SourceRequest<'_>, max_age: Duration) -> Option<Duration> {
+    has_expire_accounts_option(request).then(|| max_age.saturating_mul(2).min(PASSWORD_LIFETIME_MAX))
 }
 
 /// Chooses the account for a secret that has no value yet. Fails if programs may already be using one of the accounts.

@@ -28,7 +28,7 @@
 //! | an old value is destroyed | `version` |
 //! | a value is revoked | `revoke` |
 //! | a file counts as erased | `file_record`, `report` |
-//! | a copy is no longer tracked | `unconfirmed_copy`, `suspect_machine` |
+//! | a copy is no longer tracked | `unconfirmed_copy`, `memory_copy`, `suspect_machine` |
 //! | a credential is withdrawn at another system | `secret::credential`, `secret::retire` |
 //! | an earlier unlock key is deleted | `manager_keys` |
 
@@ -38,6 +38,7 @@ mod cluster;
 mod file_record;
 mod legacy;
 mod manager_keys;
+mod memory_copy;
 mod monitoring;
 mod node;
 mod operator;
@@ -209,10 +210,19 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
             report::apply_reads(transaction, node, reads);
             unconfirmed_copy::swarm::apply_reports(transaction, node, swarms);
         }
+        Command::ReportWithMemory { node, tasks, receipts, reads, inventory, swarms, syncing, memory } => {
+            transaction.state.require(node)?;
+            memory_copy::open_reported(transaction, node, memory);
+            report::apply(transaction, node, tasks, receipts, *inventory, syncing)?;
+            report::apply_reads(transaction, node, reads);
+            unconfirmed_copy::swarm::apply_reports(transaction, node, swarms);
+            memory_copy::apply_receipts(transaction, node, memory);
+        }
         Command::All(commands) => apply_atomically(transaction, commands)?,
         Command::EraseOld { rotation } => transaction.set_erase_old(rotation, true),
         Command::SetNodeInfo { node, info } => {
             transaction.state.require(node)?;
+            memory_copy::release_after_reboot(transaction, node, info);
             transaction.set_node_info(node, info);
         }
         Command::SetTimeBack => time::set_back(transaction),

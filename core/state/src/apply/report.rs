@@ -24,6 +24,7 @@ use super::audit::{Outcome, shorten};
 use super::file_record::{add_insertion, is_needed, mark_erased, mark_undelivered_as_erased, order_erasure_of_task};
 use super::transaction::Transaction;
 use super::{suspect_machine, unconfirmed_copy, version};
+use crate::apply::memory_copy;
 use crate::command::{ReadReceipt, Receipt, TaskReport};
 use crate::encoding::Feature;
 use crate::model::file_record::{FileRecord, FileRecordKey, FileRecordState, Reading};
@@ -82,6 +83,7 @@ pub(super) fn apply(
         expect_redelivery(transaction, &key);
     }
     suspect_machine::note_erasures(transaction, node, erased_keys);
+    memory_copy::release_ended_tasks(transaction, node, tasks, is_inventory);
     Ok(())
 }
 
@@ -118,6 +120,9 @@ fn apply_receipt(transaction: &mut Transaction<'_>, node: &NodeId, receipt: &Rec
         return;
     }
 
+    if receipt.state == FileRecordState::Present {
+        memory_copy::open(transaction, &key);
+    }
     let is_secret_removed = !transaction.state.secrets().contains_key(&key.secret);
     match receipt.state {
         // Only the managers set these two states.

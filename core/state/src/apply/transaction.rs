@@ -308,12 +308,10 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Removes a file record, unless it tracks an unconfirmed copy, that is, a copy of a value whose erasure no worker
-    /// will confirm.
-    ///
-    /// Such a record must stay as long as the copy may exist, even if its task or secret is removed.
+    /// Removes a file record, unless its value may remain as an unconfirmed copy or in a program's memory. Such a record
+    /// must stay, even if its task or secret is removed.
     pub(super) fn remove_file_record(&mut self, key: &FileRecordKey) {
-        if self.state.unconfirmed_copy(key).is_none() {
+        if self.state.unconfirmed_copy(key).is_none() && !self.state.secrets.memory_copies.contains_key(key) {
             self.set_reading(key, None);
             self.remove(key);
         }

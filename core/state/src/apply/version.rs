@@ -248,7 +248,7 @@ fn destroy(transaction: &mut Transaction<'_>, id: &SecretId, number: u32, reason
 
 /// Whether this file is the last version that a live task's program has read at this path. If so, the program may still
 /// have the value in memory.
-fn is_last_read_of_live_task(state: &State, key: &FileRecordKey) -> bool {
+pub(super) fn is_last_read_of_live_task(state: &State, key: &FileRecordKey) -> bool {
     let Some(Reading::Read(read_at_ms)) = state.reading(key) else {
         return false;
     };
@@ -270,11 +270,13 @@ pub(super) fn forget_oldest_destroyed(transaction: &mut Transaction<'_>, id: &Se
     };
 
     let newest_first = secret.versions.values().rev().filter(|version| version.state == VersionState::Destroyed);
-    let surplus: BTreeSet<u32> = newest_first
-        .skip(DESTROYED_KEPT)
-        .map(|version| version.number)
-        .filter(|number| !transaction.state.is_version_referenced(id, *number))
-        .collect();
+    let mut surplus: BTreeSet<u32> = newest_first.skip(DESTROYED_KEPT).map(|version| version.number).collect();
+    let records = surplus.iter().flat_map(|number| transaction.state.file_records_of_version(id, *number));
+    let keys: Vec<FileRecordKey> = records.map(|(key, _)| key.clone()).collect();
+    for key in &keys {
+        super::memory_copy::release(transaction, key);
+    }
+    surplus.retain(|number| !transaction.state.is_version_referenced(id, *number));
     if !surplus.is_empty() {
         transaction.edit(id, |secret| secret.versions.retain(|version| !surplus.contains(&version.number)));
         credential::forget(transaction, id, |key, _| surplus.contains(&key.version));

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::model::credential::{CredentialKey, Identity, Use};
+use crate::model::credential::{CredentialKey, DatabaseCheck, Identity, Use};
 use crate::model::ids::{SecretId, VersionId};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,6 +33,47 @@ pub enum CredentialChange {
     Retry { secret: SecretId },
     /// Gives up on withdrawing these credentials, which may therefore keep working.
     WriteOff { keys: Vec<CredentialKey>, reason: String },
+
+    // The changes from here on belong to format 9.
+    /// Sets the least time for which the secret's credentials stay valid after they were replaced.
+    SetRetireAfter { secret: SecretId, ms: u64 },
+    /// Ends that time for an account, because the next rotation needs it.
+    NoteNeeded { key: CredentialKey },
+    /// Records which database has issued an account.
+    NoteServer { key: CredentialKey, server: String },
+    /// Records where the withdrawal of an account has had no effect.
+    NoteUnreached { key: CredentialKey, unreached: Vec<String> },
+    /// Records what the secret's database has answered. Refused if the secret has changed since `expected`.
+    NoteCheck { secret: SecretId, check: DatabaseCheck, expected: u64 },
+    /// Remembers a retired key, by a fingerprint that is the same in all secrets.
+    NoteRetired { fingerprint: [u8; 32] },
+}
+
+impl CredentialChange {
+    /// The oldest format that can encode the change.
+    pub fn format(&self) -> u8 {
+        match self {
+            Self::Wait { uses, .. } => uses.iter().map(format_of_use).fold(8, u8::max),
+            Self::SetRetireAfter { .. }
+            | Self::NoteNeeded { .. }
+            | Self::NoteServer { .. }
+            | Self::NoteUnreached { .. }
+            | Self::NoteCheck { .. }
+            | Self::NoteRetired { .. } => 9,
+            _ => 8,
+        }
+    }
+}
+
+fn format_of_use(reason: &Use) -> u8 {
+    match reason {
+        Use::InMemory { .. }
+        | Use::LostCopy { .. }
+        | Use::OtherSecret { .. }
+        | Use::NoSuccessor
+        | Use::TimeToGoBack { .. } => 9,
+        _ => 8,
+    }
 }
 
 /// For each database account name, the SQL statements that an admin can run to withdraw the account by hand.

@@ -43,7 +43,9 @@ impl Command {
     /// The oldest format that can encode the command.
     pub fn format(&self) -> u8 {
         match self {
-            Self::Credential(_) | Self::SetRotateHours { .. } | Self::ReportWithSyncing { .. } => 8,
+            Self::ReportWithMemory { .. } => 9,
+            Self::Credential(change) => change.format(),
+            Self::SetRotateHours { .. } | Self::ReportWithSyncing { .. } => 8,
             Self::WriteOffMachines { .. }
             | Self::ReportWithSwarms { .. }
             | Self::Retire { .. }

@@ -276,6 +276,19 @@ pub enum Command {
         swarms: Vec<SwarmReport>,
         syncing: BTreeMap<TaskId, Syncing>,
     },
+
+    // The commands from here on belong to format 9.
+    /// Like [`Self::ReportWithSyncing`], but also says which values programs may have in their memory.
+    ReportWithMemory {
+        node: NodeId,
+        tasks: Vec<TaskReport>,
+        receipts: Vec<Receipt>,
+        reads: Vec<ReadReceipt>,
+        inventory: bool,
+        swarms: Vec<SwarmReport>,
+        syncing: BTreeMap<TaskId, Syncing>,
+        memory: Vec<MemoryReceipt>,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -457,4 +470,17 @@ pub struct ReadReceipt {
     pub version: u32,
     pub target: String,
     pub reading: Option<Reading>,
+}
+
+/// A worker's report about whether programs may have the value of one file in their memory.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryReceipt {
+    pub task: TaskId,
+    pub secret: SecretId,
+    pub version: u32,
+    pub target: String,
+    /// Whether the worker has proof that no program has the value.
+    pub is_released: bool,
+    pub outlives_task: bool,
+    pub programs: Vec<String>,
 }

@@ -89,6 +89,15 @@ impl Feature {
     pub const LATE_DELIVERY_RECEIPTS: Self = Self(8);
     pub const AUDIT_OF_SENSITIVE_LABEL: Self = Self(8);
 
+    /// A delivered value counts as being in a program's memory until the opposite is proved.
+    pub const MEMORY_COPIES: Self = Self(9);
+    /// A replaced credential stays valid for a time that can be set, and a rollback can return to it.
+    pub const RETIRE_AFTER: Self = Self(9);
+    /// The state records what databases have answered, and tracks an account until it is disabled.
+    pub const DATABASE_CHECKS: Self = Self(9);
+    /// A retired key is refused in every secret, and all versions that have it are destroyed.
+    pub const RETIRED_KEYS: Self = Self(9);
+
     pub fn is_in(self, format: impl Into<u32>) -> bool {
         format.into() >= u32::from(self.0)
     }
@@ -103,6 +112,7 @@ pub fn newest_format(version: &str) -> u8 {
         "0.3.0" => 5,
         "0.4.0" => 6,
         "0.5.0" => 7,
+        "0.6.0" => 8,
         _ => super::FORMAT,
     }
 }

@@ -15,7 +15,7 @@ use serde::Serialize;
 pub use self::feature::{Feature, newest_format};
 
 /// The newest format of proposals and states that this program reads and writes.
-pub const FORMAT: u8 = 8;
+pub const FORMAT: u8 = 9;
 /// The oldest format that this program reads. Managers that do not report a format use it.
 pub const OLDEST_FORMAT: u8 = 3;
 

@@ -211,7 +211,7 @@ fn check_file_records(state: &State, violations: &mut Vec<String>) {
         let has_record = state.file_records().contains_key(key);
         ensure!(violations, has_record, "a reading of {} v{} belongs to no holding", key.secret, key.version);
     }
-    for (key, _) in state.unconfirmed_copies() {
+    for key in state.secrets.unconfirmed_copies.keys().chain(state.secrets.memory_copies.keys()) {
         let has_record = state.file_records().contains_key(key);
         ensure!(violations, has_record, "an open copy of {} v{} belongs to no holding", key.secret, key.version);
     }
@@ -228,6 +228,12 @@ fn file_record_problems(state: &State, key: &FileRecordKey, file_record: &FileRe
     // not apply to it.
     if state.unconfirmed_copy(key).is_some() {
         ensure!(problems, is_unconfirmed && !erasure_pending, "an open copy, but a worker is asked about it");
+        return problems;
+    }
+
+    // So does the record of an erased file whose value a program may still have.
+    if !is_live && state.secrets.memory_copies.contains_key(key) {
+        ensure!(problems, !erasure_pending, "erased and owed");
         return problems;
     }
 

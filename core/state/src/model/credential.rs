@@ -99,7 +99,9 @@ pub enum Stage {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Use {
     /// The secret's current version contains the same key or database account.
-    Current { version: u32 },
+    Current {
+        version: u32,
+    },
     /// This cluster was restored from a backup. The original cluster may still be running and using the credential.
     OldCluster,
     /// A rotation of the secret is running, or has only just finished.
@@ -107,27 +109,64 @@ pub enum Use {
     /// The last rotation failed, so the old value may be the only one that works.
     FailedRotation,
     /// A service is pinned to the credential's version, that is, it asks for exactly that version.
-    Pin { service: String },
+    Pin {
+        service: String,
+    },
     /// The previous spec of a service is pinned to the credential's version, so rolling the service back would bring
     /// that version into use again.
-    PreviousPin { service: String },
+    PreviousPin {
+        service: String,
+    },
     /// An unreachable node may still run a task with the version.
-    NodeDown { hostname: String },
+    NodeDown {
+        hostname: String,
+    },
     /// A task of the service has a file with the credential's version, or is still stopping.
-    Task { service: String },
-    /// The credential's version is the last one that a running program has read, so the program may still be using it.
+    Task {
+        service: String,
+    },
+    /// Recorded only by release 0.6, like the next two. [`Self::InMemory`] replaces them.
     Read(Program),
-    /// It is unknown whether a running program has read this version.
     MaybeRead(Program),
-    /// A program got the new database account without a restart, and may still have connections or processes that use
-    /// the old account.
-    Connections { program: Program, until_ms: i64 },
+    Connections {
+        program: Program,
+        until_ms: i64,
+    },
     /// `wardroom render` has written the value into a file.
-    RenderedFile { location: String },
+    RenderedFile {
+        location: String,
+    },
     /// A service in a Docker Swarm still has the value.
-    SwarmService { name: String },
+    SwarmService {
+        name: String,
+    },
     /// An unreachable node of a Docker Swarm may still run containers with the value.
-    SwarmNode { hostname: String },
+    SwarmNode {
+        hostname: String,
+    },
+
+    // The uses from here on belong to format 9.
+    /// There is no proof that the programs at `location` have dropped the value. A restart of `service` would be one.
+    InMemory {
+        location: String,
+        service: Option<String>,
+    },
+    /// A removed node or a lost runner had the value, and its programs may still run.
+    LostCopy {
+        location: String,
+    },
+    /// A version of another secret has the same value, and is in use.
+    OtherSecret {
+        id: SecretId,
+        name: String,
+        version: u32,
+    },
+    /// The current value does not come from the credential's issuer, so the credential may be the only one that works.
+    NoSuccessor,
+    /// The secret's `--retire-after` is not over.
+    TimeToGoBack {
+        until_ms: i64,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -158,6 +197,30 @@ pub struct RetainedValue {
     ///
     /// This copy is then on the disks under the new DEKs, so the DEKs must be replaced again once it is deleted.
     pub is_shredded: bool,
+}
+
+/// More facts about a database account, for which the stored form of [`Credential`] has no fields.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AccountNotes {
+    /// The `HOST:PORT` of the database that has issued the account. Empty if it is not recorded.
+    pub server: String,
+    /// Whether the next rotation needs the account, so that it does not wait for `--retire-after`.
+    pub is_needed: bool,
+    /// Where the account may still have access after its withdrawal, each with what to do about it.
+    pub unreached: Vec<String>,
+}
+
+/// The ways in which a secret's database differs from what wardroom has set. The default means none.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct DatabaseCheck {
+    /// The accounts that were disabled, and can log in again.
+    pub enabled_again: BTreeSet<String>,
+    /// The version whose password is refused. Its account may have an earlier password again.
+    pub refused_version: Option<u32>,
+    /// Says that the role can log in by itself, and how to change that.
+    pub role_login: Option<String>,
+    /// Says that an account will not expire, and how to change that.
+    pub expiry: Option<String>,
 }
 
 impl Identity {
@@ -247,6 +310,11 @@ impl Credential {
     /// Only such a credential may belong to the current version, and it must not be withdrawn while something uses it.
     pub(crate) fn must_keep_working(&self) -> bool {
         self.works() && !self.is_revoked && !self.is_running
+    }
+
+    /// Whether an admin may give up on the withdrawal, because it fails or would never begin.
+    pub fn can_be_written_off(&self) -> bool {
+        self.failure.is_some() || self.uses.contains(&Use::NoSuccessor)
     }
 
     /// Returns when to retry a failed withdrawal, or `None` if there was no failure.

@@ -128,3 +128,39 @@ impl FileRecord {
         self.state == FileRecordState::Pending && !self.erasure_pending
     }
 }
+
+/// The value of a delivered file, which programs may have in their memory. It stores names, because it may outlive the
+/// secret, the node and the task.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct MemoryCopy {
+    pub secret_name: String,
+    pub hostname: String,
+    pub task_name: String,
+    pub readers: Readers,
+    /// The programs that the worker has named, such as `app.service`.
+    pub programs: Vec<String>,
+}
+
+/// Who can read a file, and therefore what proves that nobody has its value any more.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Readers {
+    /// The task's own processes. Their end is a proof, and so is the worker's word.
+    Task,
+    /// Programs that outlive the task. Only the worker can tell when they are done.
+    Host,
+    /// The readers of a file that `wardroom render` has written, which nobody watches.
+    Rendered,
+}
+
+impl MemoryCopy {
+    /// Names the programs and their machine, such as `app.service on ember`.
+    pub fn location(&self) -> String {
+        let programs = match self.readers {
+            Readers::Task => self.task_name.clone(),
+            Readers::Host if self.programs.is_empty() => "an unidentified program".to_owned(),
+            Readers::Host => self.programs.join(", "),
+            Readers::Rendered => "a reader of a rendered file".to_owned(),
+        };
+        format!("{programs} on {}", self.hostname)
+    }
+}

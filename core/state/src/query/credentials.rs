@@ -1,6 +1,8 @@
 //! Finds the records of credentials, and the values that must not be used again.
 
-use crate::model::credential::{Credential, CredentialKey, Identity, Kind, Stage};
+use std::collections::BTreeMap;
+
+use crate::model::credential::{AccountNotes, Credential, CredentialKey, DatabaseCheck, Identity, Kind, Stage};
 use crate::model::ids::SecretId;
 use crate::model::secret::Secret;
 use crate::refusal::Refusal;
@@ -42,6 +44,32 @@ impl State {
         let current = self.current_version_number(secret);
         self.credentials_of(secret)
             .filter(move |(key, credential)| credential.is_open() && Some(key.version) != current)
+    }
+
+    /// Whether the version is a database account or a key that wardroom has yet to make stop working.
+    pub fn has_working_credential(&self, secret: &SecretId, version: u32) -> bool {
+        [Kind::Account, Kind::Key]
+            .into_iter()
+            .any(|kind| self.credential_of(secret, version, kind).is_some_and(Credential::works))
+    }
+
+    /// The secret's `--retire-after`, if it has set one.
+    pub fn retire_after_ms(&self, secret: &SecretId) -> Option<u64> {
+        self.secrets.retire_after.get(secret).copied()
+    }
+
+    pub fn account_notes(&self, key: &CredentialKey) -> Option<&AccountNotes> {
+        self.secrets.account_notes.get(key)
+    }
+
+    /// The last check of the secret's database, if it has found a problem.
+    pub fn database_check(&self, secret: &SecretId) -> Option<&DatabaseCheck> {
+        self.secrets.database_checks.get(secret)
+    }
+
+    /// When each key was retired, by a fingerprint that is the same in all secrets.
+    pub fn retired_keys(&self) -> &BTreeMap<[u8; 32], i64> {
+        &self.secrets.retired_keys
     }
 
     /// Whether the retire hook still needs the value of this revoked version.

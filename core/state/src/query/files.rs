@@ -1,10 +1,64 @@
 //! Answers questions about the erasures and reads of files on workers.
 
-use crate::model::file_record::{FileRecordKey, Reading};
+use std::borrow::Cow;
+
+use crate::encoding::Feature;
+use crate::model::file_record::{FileRecord, FileRecordKey, MemoryCopy, Readers, Reading};
 use crate::model::ids::SecretId;
+use crate::model::service::Executor;
+use crate::model::task::TaskState;
+use crate::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 use crate::store::State;
 
 impl State {
+    /// Returns who may still have the value of a file in memory, or `None` if it is proved that nobody has.
+    pub fn memory_copy(&self, key: &FileRecordKey) -> Option<Cow<'_, MemoryCopy>> {
+        if self.supports(Feature::MEMORY_COPIES) {
+            self.secrets.memory_copies.get(key).map(Cow::Borrowed)
+        } else {
+            self.inferred_memory_copy(key).map(Cow::Owned)
+        }
+    }
+
+    /// The values that programs may still have, although their files are erased.
+    pub fn memory_copies_of_erased_files(&self) -> impl Iterator<Item = (&FileRecordKey, &MemoryCopy)> {
+        let copies = self.secrets.memory_copies.iter();
+        copies.filter(|(key, _)| !self.file_records().get(*key).is_some_and(FileRecord::is_live))
+    }
+
+    /// Describes who can read a delivered file. Returns `None` if no such program can be running.
+    pub(crate) fn new_memory_copy(&self, key: &FileRecordKey) -> Option<MemoryCopy> {
+        let task = self.tasks().get(&key.task).filter(|task| !self.syncs_swarm(task))?;
+        let hostname = self.nodes().get(&key.node)?.hostname.clone();
+        let readers = match self.services().get(&task.service) {
+            Some(service) if service.spec.one_off => {
+                let renders = service.spec.labels.contains_key(RENDERED_FILES_LABEL);
+                if renders && self.needs_rendered_copy(key, &hostname) { Readers::Rendered } else { Readers::Task }
+            }
+            Some(service)
+                if service.run_spec_of(task.generation).is_some_and(|run| run.executor == Executor::Files) =>
+            {
+                Readers::Host
+            }
+            _ => Readers::Task,
+        };
+        // Nobody has seen an orphaned task end.
+        if readers == Readers::Task && task.status.state.is_final() && task.status.state != TaskState::Orphaned {
+            return None;
+        }
+        let secret_name = self.secret_name_of_file(key)?.to_owned();
+        Some(MemoryCopy { secret_name, hostname, task_name: task.name.clone(), readers, programs: Vec::new() })
+    }
+
+    /// Whether to track the readers of a rendered file. Only an admin can end that, so it is done only for credentials,
+    /// and once for each version and machine.
+    fn needs_rendered_copy(&self, key: &FileRecordKey, hostname: &str) -> bool {
+        let records = self.file_records_of_version(&key.secret, key.version);
+        let mut copies = records.filter_map(|(other, _)| self.secrets.memory_copies.get(other));
+        self.has_working_credential(&key.secret, key.version)
+            && !copies.any(|copy| copy.readers == Readers::Rendered && copy.hostname == hostname)
+    }
+
     /// Whether a worker still has to confirm the erasure of a file with this version.
     pub(crate) fn has_pending_erasure(&self, secret: &SecretId, version: u32) -> bool {
         self.file_records_of_version(secret, version).any(|(_, file_record)| file_record.erasure_pending)

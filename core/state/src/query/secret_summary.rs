@@ -133,6 +133,7 @@ impl State {
         let pending_erasures = self.file_records().iter().filter(|(_, file_record)| file_record.erasure_pending);
         ids.extend(pending_erasures.map(|(key, _)| &key.secret));
         ids.extend(self.unconfirmed_copies().map(|(key, _)| &key.secret));
+        ids.extend(self.secrets.database_checks.keys());
 
         // Secrets that a service no longer uses, but would use again after a rollback.
         for service in self.services().values() {

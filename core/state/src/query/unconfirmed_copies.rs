@@ -83,6 +83,9 @@ impl State {
         if let Some(secret) = self.secrets().get(&key.secret) {
             return Some(&secret.name);
         }
+        if let Some(copy) = self.secrets.memory_copies.get(key) {
+            return Some(&copy.secret_name);
+        }
         match self.unconfirmed_copy(key) {
             Some(copy) => Some(&copy.secret_name),
             None => self.file_records().get(key)?.removed_secret(),

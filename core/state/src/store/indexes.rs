@@ -177,6 +177,11 @@ pub(crate) fn hash_all_entries(state: &State) -> SetHash {
     hash_all(&mut hash, ROTATE_HOURS, &state.secrets.rotate_hours);
     hash_all(&mut hash, SAME_VALUES, &state.secrets.same_values);
     hash_all(&mut hash, SYNCING, &state.services.syncing);
+    hash_all(&mut hash, MEMORY_COPIES, &state.secrets.memory_copies);
+    hash_all(&mut hash, RETIRE_AFTER, &state.secrets.retire_after);
+    hash_all(&mut hash, ACCOUNT_NOTES, &state.secrets.account_notes);
+    hash_all(&mut hash, DATABASE_CHECKS, &state.secrets.database_checks);
+    hash_all(&mut hash, RETIRED_KEYS, &state.secrets.retired_keys);
     hash_field(&mut hash, RESTORE_CONFIRMED, &state.restore_confirmed_at_ms, IndexChange::Add);
     hash_all(&mut hash, ERASE_OLD, state.secrets.erase_old.iter().map(|rotation| (rotation, &())));
     hash
@@ -218,6 +223,11 @@ pub(crate) const CREDENTIALS: &str = "credentials";
 pub(crate) const REMOVED_WITH_CREDENTIALS: &str = "removed_with_credentials";
 pub(crate) const SYNCING: &str = "syncing";
 pub(crate) const ROTATE_HOURS: &str = "rotate_hours";
+pub(crate) const MEMORY_COPIES: &str = "memory_copies";
+pub(crate) const RETIRE_AFTER: &str = "retire_after";
+pub(crate) const ACCOUNT_NOTES: &str = "account_notes";
+pub(crate) const DATABASE_CHECKS: &str = "database_checks";
+pub(crate) const RETIRED_KEYS: &str = "retired_keys";
 pub(crate) const SAME_VALUES: &str = "same_values";
 pub(crate) const RESTORE_CONFIRMED: &str = "restore_confirmed";
 pub(crate) const MONITORING: &str = "monitoring";

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::access::AccessHistory;
 use crate::model::audit::{AuditArchive, AuditRecords};
-use crate::model::credential::{Credential, CredentialKey};
-use crate::model::file_record::{FileRecord, FileRecordKey, Reading};
+use crate::model::credential::{AccountNotes, Credential, CredentialKey, DatabaseCheck};
+use crate::model::file_record::{FileRecord, FileRecordKey, MemoryCopy, Reading};
 use crate::model::ids::{NodeId, OperatorId, RotationId, SecretId, ServiceId, TaskId};
 use crate::model::monitoring::Monitoring;
 use crate::model::network::Network;
@@ -38,6 +38,13 @@ pub(crate) struct SecretData {
 
     pub(crate) retire_hooks: BTreeMap<SecretId, RetireHook>,
     pub(crate) credentials: BTreeMap<CredentialKey, Credential>,
+    /// The `--retire-after` of each secret that has set it, in milliseconds.
+    pub(crate) retire_after: BTreeMap<SecretId, u64>,
+    pub(crate) account_notes: BTreeMap<CredentialKey, AccountNotes>,
+    /// The last check of each secret's database, if it has found a problem.
+    pub(crate) database_checks: BTreeMap<SecretId, DatabaseCheck>,
+    /// When each key was retired, by a fingerprint that is the same in all secrets.
+    pub(crate) retired_keys: BTreeMap<[u8; 32], i64>,
     /// The removed secrets whose database accounts or keys have yet to be withdrawn, each with the time of its removal.
     ///
     /// Clients receive those credentials as part of the cluster object, since the secret no longer exists.
@@ -49,6 +56,8 @@ pub(crate) struct SecretData {
     /// The copies of secret values whose erasure no worker will confirm. Each also has a file record under the same
     /// key, which is kept as long as the copy is listed here.
     pub(crate) unconfirmed_copies: BTreeMap<FileRecordKey, UnconfirmedCopy>,
+    /// The delivered values that programs may have in their memory. These also keep their file records.
+    pub(crate) memory_copies: BTreeMap<FileRecordKey, MemoryCopy>,
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

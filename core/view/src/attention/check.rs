@@ -116,6 +116,7 @@ checks! {
         Warning "secrets have old values that are not retired" "status --all" About::ALL_SECRETS;
         Notice "secrets have old values that are about to be retired" "status --all" About::ALL_SECRETS;
     };
+    Database "database" Wardroom "database accounts are as wardroom has set them";
     OldCluster "old-cluster" Wardroom "nothing is on hold after a restore";
     Source "source" Wardroom "source credentials can be renewed";
     OldValue "old-value" Every "rotations have erased old values as requested" {

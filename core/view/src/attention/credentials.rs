@@ -1,7 +1,8 @@
 //! Reports old database accounts and keys that still work, or whose sessions may still be open.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Credential, CredentialUseEnd};
+use wardroom_api::v1::schedule::Source;
+use wardroom_api::v1::{Credential, CredentialUseEnd, Secret};
 
 use super::{About, Check, Findings, Severity};
 use crate::secret_index::SecretIndex;
@@ -15,6 +16,7 @@ const WITHDRAWAL_GRACE_MS: i64 = 30_000;
 /// removed secrets. Each finding suggests a command that gets this moving again, or else one that shows the progress.
 pub(super) fn add_findings(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64, findings: &mut Findings) {
     for secret in secret_index.with_pending_withdrawal.iter().filter_map(|id| view.secrets.get(id)) {
+        report_database(secret, findings);
         let pending = credentials::pending_withdrawals(secret);
         for credential in
             pending.iter().filter(|credential| !has_newer_version_with_same_accounts(credential, &pending))
@@ -35,6 +37,34 @@ pub(super) fn add_findings(view: &ClusterView, secret_index: &SecretIndex, now_m
         let command = format!("wardroom secret exposure {}@{}", credential.secret_name, credential.version);
         report_credential(findings, credential, severity, About::Sources, command);
     }
+}
+
+/// Reports the most serious problem that the last check of the secret's database has found.
+fn report_database(secret: &Secret, findings: &mut Findings) {
+    let Some(check) = &secret.database_check else { return };
+    let name = &secret.name;
+    let test = match secret.schedule.as_ref().and_then(|schedule| schedule.source.as_ref()) {
+        Some(Source::Follow(follow)) => {
+            format!("wardroom source test {}", follow.from.split('#').next().unwrap_or_default())
+        }
+        _ => format!("wardroom secret exposure {name}"),
+    };
+    let (severity, what, why, command) = if !check.reverted.is_empty() {
+        (
+            Severity::Failure,
+            format!("the accounts of {name} were changed at their database"),
+            &check.reverted,
+            credentials::repair_command(secret),
+        )
+    } else if !check.expiry.is_empty() {
+        (Severity::Failure, format!("an account of {name} will not expire"), &check.expiry, test)
+    } else {
+        (Severity::Warning, format!("rotating {name} does not end all access to its role"), &check.role_login, test)
+    };
+    findings
+        .add(severity, Check::Database.finding_name(name), what, About::Secret(secret.id.clone()))
+        .why(why.clone())
+        .command(command);
 }
 
 fn report_credential(
@@ -80,10 +110,10 @@ fn severity(view: &ClusterView, credential: &Credential, now_ms: i64) -> Option<
         return None;
     }
 
-    // A timed use ends by itself, so nobody has to act.
-    let only_has_timed_uses =
-        !credential.uses.is_empty() && credential.uses.iter().all(|usage| usage.end() == CredentialUseEnd::Timed);
-    let is_delay_expected = is_in_grace_period(view, credential, now_ms) || (only_has_timed_uses && !is_urgent);
+    // Nobody has to act while the credential is kept for a rollback.
+    let is_kept = credential.uses.iter().any(|usage| usage.end() == CredentialUseEnd::Timed)
+        && credential.uses.iter().all(|usage| usage.end() != CredentialUseEnd::ByPerson);
+    let is_delay_expected = is_in_grace_period(view, credential, now_ms) || (is_kept && !is_urgent);
     if credential.failure.is_none() && is_delay_expected {
         Some(Severity::Notice)
     } else if is_urgent {

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 
 use wardroom_api::ClusterView;
+use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, ServiceSpec, Task};
 
 use crate::secrets;
@@ -10,14 +11,9 @@ use crate::secrets;
 /// The secret values that the task's program is presumably using. For each file, and for each value inside a template,
 /// this returns the record of the version that the program read last.
 pub(crate) fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
-    // If wardroom restarts the service's systemd unit on changes, it stops the unit before erasing a file. So that
-    // program cannot still be using the value of an erased file.
-    let forgets_erased_values = restarts_unit_on_reload(view, task);
-
     let mut latest_by_target: BTreeMap<&str, &FileRecord> = BTreeMap::new();
     for file in secrets::file_records_of_task(view, task).chain(secrets::insertions_of_task(view, task)) {
-        let is_forgotten = forgets_erased_values && file.state() == FileRecordState::Erased;
-        if file.reading() != Reading::Read || is_forgotten {
+        if file.reading() != Reading::Read {
             continue;
         }
         let latest = latest_by_target.entry(&file.target).or_insert(file);
@@ -25,19 +21,14 @@ pub(crate) fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a F
             *latest = file;
         }
     }
-    latest_by_target.into_values().collect()
+    latest_by_target.into_values().filter(|file| !is_proved_unused(view, file)).collect()
 }
 
-/// Whether the reload hook of the task's service restarts a systemd unit.
-fn restarts_unit_on_reload(view: &ClusterView, task: &Task) -> bool {
-    if let Some(service) = view.services.get(&task.service_id)
-        && let Some(spec) = &service.spec
-        && let Some(run) = &spec.run
-        && let Some(hook) = &run.reload
-    {
-        return hook.restarted_unit().is_some();
-    }
-    false
+/// Whether the file is erased, and it is proved that no program has its value.
+fn is_proved_unused(view: &ClusterView, file: &FileRecord) -> bool {
+    file.state() == FileRecordState::Erased
+        && file.memory.is_none()
+        && view.cluster.as_ref().is_some_and(|cluster| cluster.supports(Feature::Proofs))
 }
 
 /// The record of the version that the task's program has read most recently from the file `target`.

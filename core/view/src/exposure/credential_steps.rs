@@ -20,6 +20,7 @@ pub(super) fn withdrawal_steps(view: &ClusterView, secret: &Secret, leaked: &[Cr
     if !accounts.is_empty() {
         steps.push(disable_accounts_step(view, secret, &accounts));
         steps.push(end_sessions_step(view, secret, &accounts));
+        steps.extend(other_access_step(secret, &accounts));
     }
     if let Some(newest_key) = keys.last() {
         steps.push(match keys.iter().rfind(|key| credentials::is_open(key)) {
@@ -29,7 +30,7 @@ pub(super) fn withdrawal_steps(view: &ClusterView, secret: &Secret, leaked: &[Cr
     }
     if let Some(written_off) = leaked.iter().rfind(|credential| is_written_off(credential)) {
         let detail = format!("unknown: wardroom stopped trying on {}", format_time(written_off.since_ms));
-        steps.push(Step::pending(Goal::Withdrawn, detail));
+        steps.push(Step::unknown(Goal::Withdrawn, detail));
     }
     steps
 }
@@ -45,8 +46,30 @@ fn disable_accounts_step(view: &ClusterView, secret: &Secret, accounts: &[&Crede
         let sql = join_manual_sql(accounts.iter().copied().filter(|account| credentials::still_works(account)));
         return Step { sql, ..unfinished_step(goal, view, secret, enabled_account) };
     }
+    if let Some(check) = secret.database_check.as_ref().filter(|check| !check.reverted.is_empty()) {
+        let detail = format!("{}, as after a restore of the database", check.reverted);
+        return Step { has_failed: true, command: credentials::repair_command(secret), ..Step::unknown(goal, detail) };
+    }
     let names: BTreeSet<&str> = accounts.iter().flat_map(|account| &account.accounts).map(String::as_str).collect();
-    Step::done(goal, format!("{}: the database refuses this password", Vec::from_iter(names).join(" and ")))
+    let reached = accounts.last().filter(|account| !account.server.is_empty() && account.unreached.is_empty());
+    let server = reached.map(|account| format!(" at {}", account.server)).unwrap_or_default();
+    Step::done(goal, format!("{}: the database refuses this password{server}", Vec::from_iter(names).join(" and ")))
+}
+
+/// The step for access that disabling the accounts does not end, if there is any.
+fn other_access_step(secret: &Secret, accounts: &[&Credential]) -> Option<Step> {
+    let places: BTreeSet<&str> = accounts
+        .iter()
+        .flat_map(|account| credentials::remaining_access(secret, account))
+        .map(String::as_str)
+        .collect();
+    // wardroom cannot ask the other servers, so an admin has to say that they are done.
+    let unreached = accounts.iter().find(|account| !account.unreached.is_empty());
+    let command = unreached.map(|account| format!("wardroom secret write-off {}@{}", secret.name, account.version));
+    (!places.is_empty()).then(|| Step {
+        command: command.unwrap_or_default(),
+        ..Step::unknown(Goal::NoOtherAccess, Vec::from_iter(places).join(" "))
+    })
 }
 
 /// The checklist step for ending the open sessions of the leaked database accounts, which follows disabling them.
@@ -80,6 +103,10 @@ fn unfinished_step(goal: Goal, view: &ClusterView, secret: &Secret, credential: 
     // Commands refer to a secret by its name, which does not work once the secret is removed.
     let command =
         if view.secrets.contains_key(&secret.id) { credentials::fix_command(credential) } else { String::new() };
+    // After a leak, nobody wants to wait for `--retire-after`.
+    let is_only_kept = matches!(&credential.uses[..], [usage] if usage.end() == CredentialUseEnd::Timed);
+    let command =
+        if is_only_kept { format!("wardroom secret revoke {}@{}", secret.name, credential.version) } else { command };
     let is_rotation = credential.uses.first().is_some_and(|usage| usage.end() == CredentialUseEnd::NextRotation);
     Step { has_failed: credential.failure.is_some(), command, is_rotation, ..Step::pending(goal, detail) }
 }
@@ -100,6 +127,7 @@ pub(super) fn limitation(leaked: &[Credential]) -> &'static str {
     } else if leaked.iter().all(credentials::is_key) {
         "The exit code of the retire hook is the only evidence that the provider has revoked the key."
     } else {
-        "Sessions on replicas of the database are not ended, and what was done with the account is not undone."
+        "A pooler such as PgBouncer keeps its clients, and lets them in again when the account is reused: restart it. \
+         What was done with the account is not undone, including changes to the settings of its role."
     }
 }

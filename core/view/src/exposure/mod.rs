@@ -20,6 +20,7 @@ pub use self::recorded::LeakedVersion;
 pub use self::steps::{Goal, Step};
 use crate::access::history::{self as access_history, Reader, TimeSpan};
 use crate::backups::{self, BackupWithValue};
+use crate::evidence::Evidence;
 use crate::{Capabilities, copies, credentials, format, history, secrets, time};
 
 /// Stands for a time that is no longer recorded.
@@ -127,12 +128,12 @@ impl Exposure {
     }
 
     pub fn steps_done(&self) -> usize {
-        self.steps.iter().filter(|step| step.is_done).count()
+        self.steps.iter().filter(|step| step.is_done()).count()
     }
 
     /// Whether all steps to close the leak are done. Backups may still contain the value.
     pub fn is_closed(&self) -> bool {
-        self.steps_done() == self.steps.len()
+        Evidence::of_all(self.steps.iter().map(|step| step.evidence)).is_confirmed()
     }
 
     /// The backups that contain the leaked value, except for scheduled backups whose files have since been deleted.
@@ -160,7 +161,7 @@ impl Exposure {
     /// or else the first that is not done.
     pub fn next_step(&self) -> Option<&Step> {
         let failed_steps = self.steps.iter().filter(|step| step.has_failed);
-        let pending_steps = self.steps.iter().filter(|step| !step.is_done);
+        let pending_steps = self.steps.iter().filter(|step| !step.is_done());
         failed_steps.chain(pending_steps).find(|step| !step.command.is_empty())
     }
 

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::v1::{AuditRecord, FileRecord, Secret, TaskState};
+use wardroom_api::v1::{AuditRecord, Executor, FileRecord, FileRecordState, Reading, Secret, TaskState};
 use wardroom_api::{ClusterView, VersionScope, service_of};
 
 use crate::backups::{self, BackupWithValue};
 use crate::copies::reads;
-use crate::{format, time};
+use crate::{Capabilities, copies, format, members, time};
 
 /// Something that will still have a value after its erasure, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,22 +58,53 @@ pub(super) fn list_or_count(names: BTreeSet<String>, noun: &str) -> String {
     if list.len() <= MAX_WIDTH { list } else { format::count(count, noun) }
 }
 
-/// The files of a secret that running programs are using, limited to the versions that `includes_version` accepts. A
-/// program uses the version of a file that it has read most recently.
+/// The files of a secret whose values running programs may have, among the versions that `includes_version` accepts.
+/// A file counts if it was read or nobody can tell, until there is proof that its readers are done with it.
 pub fn files_in_use<'a>(
     view: &'a ClusterView,
     secret_id: &str,
     includes_version: impl Fn(u32) -> bool,
 ) -> Vec<&'a FileRecord> {
-    let files = view.file_records.owned_by(secret_id).chain(view.insertions.owned_by(secret_id));
-    let task_ids: BTreeSet<&String> = files.map(|file| &file.task_id).collect();
-    task_ids
-        .into_iter()
-        .filter_map(|task_id| view.tasks.get(task_id))
-        .filter(|task| task.state() == TaskState::Running)
-        .flat_map(|task| reads::values_in_use(view, task))
-        .filter(|file| file.secret_id == secret_id && includes_version(file.version))
-        .collect()
+    if !Capabilities::of(view).tracks_reads {
+        return Vec::new();
+    }
+    let files = view
+        .file_records
+        .owned_by(secret_id)
+        .chain(view.insertions.owned_by(secret_id))
+        .chain(view.unconfirmed_copies.owned_by(secret_id));
+    files.filter(|file| includes_version(file.version) && may_be_in_use(view, file)).collect()
+}
+
+fn may_be_in_use(view: &ClusterView, file: &FileRecord) -> bool {
+    if file.memory.is_some() || file.never_confirmed {
+        return file.memory.is_some();
+    }
+    if file.state() != FileRecordState::Erased {
+        return file.reading() == Reading::Read || is_unreachable(view, file);
+    }
+    // Managers of earlier releases keep no proofs.
+    let task = view.tasks.get(&file.task_id).filter(|task| task.state() == TaskState::Running);
+    task.is_some_and(|task| reads::values_in_use(view, task).contains(&file))
+}
+
+/// Whether the file's worker cannot say what has become of it.
+pub(super) fn is_unreachable(view: &ClusterView, file: &FileRecord) -> bool {
+    view.nodes.get(&file.node_id).is_none_or(members::is_down)
+}
+
+/// Whether `service update --force` ends the programs that have read the file.
+pub fn can_restart_readers(view: &ClusterView, file: &FileRecord) -> bool {
+    let service = view.tasks.get(&file.task_id).and_then(|task| view.services.get(&task.service_id));
+    let spec = service.and_then(|service| service.spec.as_ref());
+    spec.is_some_and(|spec| spec.executor() != Executor::Files) && !is_unreachable(view, file)
+}
+
+/// Names the programs that may have the file's value, such as `web.1 on ember` or `app.service on ember`.
+pub fn describe_readers(view: &ClusterView, file: &FileRecord) -> String {
+    let location = file.memory.as_ref().map_or_else(|| copies::location(view, file), |copy| copy.location.clone());
+    let is_down = view.nodes.get(&file.node_id).is_some_and(members::is_down);
+    format::with_hostnames(view, &location) + if is_down { " (unreachable)" } else { "" }
 }
 
 /// The numbers of the versions that have the same value as those in `scope`. If the secret has no such version, all its

@@ -55,7 +55,7 @@ impl Exposure {
 
     fn write_checklist(&self, lines: &mut Vec<String>) {
         for step in &self.steps {
-            let mark = if step.is_done { 'x' } else { ' ' };
+            let mark = if step.is_done() { 'x' } else { ' ' };
             lines.push(format!("- [{mark}] {}: {}", step.goal.text(), escape_markdown(&step.detail)));
             if !step.sql.is_empty() {
                 lines.push(format!("  - To do it yourself: {}", escape_markdown(&step.sql)));

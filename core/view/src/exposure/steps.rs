@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::service_of;
-use wardroom_api::v1::{CredentialUseEnd, Secret, TaskState};
+use wardroom_api::v1::{CredentialUseEnd, FileRecordState, Reading, Secret, TaskState};
 use wardroom_api::{ClusterView, VersionScope};
 
 use super::remains::{self, list_or_count};
 use super::{Exposure, UNKNOWN_TIME_MS, credential_steps, format_time};
 use crate::copies::{self, Copies};
+use crate::evidence::Evidence;
 use crate::{Capabilities, credentials, format, history, rotations, secrets};
 
 /// A condition that must hold before a leaked value counts as dealt with. The variants are in the order in which they
@@ -23,6 +24,7 @@ pub enum Goal {
     RemovedFromContainers,
     Disabled,
     Disconnected,
+    NoOtherAccess,
     Retired,
     Withdrawn,
     Unused,
@@ -40,6 +42,7 @@ impl Goal {
             Self::RemovedFromContainers => "no container has the value",
             Self::Disabled => "its database account is disabled",
             Self::Disconnected => "the account's sessions have ended",
+            Self::NoOtherAccess => "the account has no other way in",
             Self::Retired => "the key is retired at its provider",
             Self::Withdrawn => "the value no longer works",
             Self::Unused => "no running program still uses the value",
@@ -57,6 +60,7 @@ impl Goal {
             Self::RemovedFromContainers => ("Remove it from the containers", "Removed from the containers"),
             Self::Disabled => ("Disable the account", "Account disabled"),
             Self::Disconnected => ("End its sessions", "Sessions ended"),
+            Self::NoOtherAccess => ("End its other access", "No other access"),
             Self::Retired => ("Retire the key", "Key retired"),
             Self::Withdrawn => ("Withdraw it yourself", "Withdrawn"),
             Self::Unused => ("Restart its readers", "No running program uses it"),
@@ -69,7 +73,7 @@ impl Goal {
 #[derive(Debug, PartialEq, Eq)]
 pub struct Step {
     pub goal: Goal,
-    pub is_done: bool,
+    pub evidence: Evidence,
     /// Whether the last attempt to disable the leaked database account or key, or to end its sessions, has failed.
     pub has_failed: bool,
     /// The evidence that the step is done, or what is still missing.
@@ -88,14 +92,31 @@ pub struct Step {
 
 impl Step {
     pub(super) fn done(goal: Goal, detail: String) -> Self {
-        Self { is_done: true, ..Self::pending(goal, detail) }
+        Self { evidence: Evidence::Confirmed, ..Self::pending(goal, detail) }
+    }
+
+    pub(super) fn unknown(goal: Goal, detail: String) -> Self {
+        Self { evidence: Evidence::Unknown, ..Self::pending(goal, detail) }
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.evidence.is_confirmed()
+    }
+
+    /// The step's state in one word.
+    pub fn state(&self) -> &'static str {
+        match self.evidence {
+            Evidence::Confirmed => "done",
+            Evidence::UnderWay => "open",
+            Evidence::Unknown => "unknown",
+        }
     }
 
     /// A step that is not done yet, and has no command.
     pub(super) fn pending(goal: Goal, detail: String) -> Self {
         Self {
             goal,
-            is_done: false,
+            evidence: Evidence::UnderWay,
             has_failed: false,
             detail,
             summary: None,
@@ -187,40 +208,65 @@ fn describe_use_in_swarm(view: &ClusterView, secret: &Secret, leak: &Exposure) -
     (!names.is_empty()).then(|| format!("still used by {} in the Docker Swarm", copies::abbreviated_list(&names)))
 }
 
-/// Checks that no running program still uses the leaked value, which it may have read into its memory.
+/// Checks for proof that no running program has the leaked value in its memory.
 fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
     let goal = Goal::Unused;
-    // If the value is a database account or key, look at the leader's list of its uses first. That list is more
-    // complete than our file records, because it includes programs that might have read the value. A lasting use
-    // is one that a rotation does not end: it expires after some hours, or a person must end it.
-    let lasting_use = leak
-        .credentials
-        .iter()
-        .flat_map(|credential| &credential.uses)
-        .find(|usage| matches!(usage.end(), CredentialUseEnd::Timed | CredentialUseEnd::ByPerson));
-    if let Some(usage) = lasting_use {
-        return Step { command: usage.command.clone(), ..Step::pending(goal, usage.text.clone()) };
+    let mut files = remains::files_in_use(view, &secret.id, |number| leak.versions.contains(&number));
+    if secret.id.is_empty() {
+        // The id of a removed secret may be unknown.
+        let left = view
+            .file_records
+            .values()
+            .chain(view.insertions.values())
+            .filter(|file| file.memory.is_some() && !view.secrets.contains_key(&file.secret_id));
+        files.extend(left.filter(|file| file.secret_name == secret.name && leak.versions.contains(&file.version)));
     }
+    let Some(first) = files.first() else { return step_without_known_readers(view, secret, leak) };
 
-    let files = remains::files_in_use(view, &secret.id, |number| leak.versions.contains(&number));
-    let services: BTreeSet<&str> = files.iter().map(|file| service_of(&file.task_name)).collect();
-    let Some(first_service) = services.first() else {
-        return match describe_use_in_swarm(view, secret, leak) {
-            Some(detail) => Step::pending(goal, detail),
-            None => Step::done(goal, "according to the workers".to_owned()),
-        };
-    };
-
-    let locations = copies::abbreviated_list(&copies::locations(view, files.iter().copied()));
-    let mut step = Step::pending(goal, format!("still used by {}", format::with_hostnames(view, &locations)));
-    let task_names = files.iter().map(|file| format::with_hostnames(view, &file.task_name)).collect();
-    step.summary = Some(format!("still used by {}", list_or_count(task_names, "running program")));
+    let readers: BTreeSet<String> = files.iter().map(|file| remains::describe_readers(view, file)).collect();
+    let restartable = files.iter().filter(|file| remains::can_restart_readers(view, file));
+    let services: BTreeSet<String> = restartable.map(|file| service_of(&file.task_name).to_owned()).collect();
+    let is_unknown = files.iter().any(|file| {
+        remains::is_unreachable(view, file)
+            || file.memory.as_ref().is_some_and(|copy| !copy.ends_with_task || file.reading() != Reading::Read)
+    });
+    let (evidence, used) =
+        if is_unknown { (Evidence::Unknown, "may still be used") } else { (Evidence::UnderWay, "still used") };
+    let detail = format!("{used} by {}", copies::abbreviated_list(&Vec::from_iter(readers)));
+    let mut step = Step { evidence, ..Step::pending(goal, detail) };
+    if !is_unknown {
+        let task_names = files.iter().map(|file| format::with_hostnames(view, &file.task_name)).collect();
+        step.summary = Some(format!("{used} by {}", list_or_count(task_names, "running program")));
+    }
     // Suggest a restart only once the replacement is complete. Before that, a program could get the leaked value again.
-    if !is_leaked_value_current(secret, leak) && !has_active_rotation(view, secret) {
-        step.command = format!("wardroom service update --force {first_service}");
-        step.services_to_restart = services.iter().map(|name| (*name).to_owned()).collect();
+    if is_leaked_value_current(secret, leak) || has_active_rotation(view, secret) {
+        return step;
+    }
+    if let Some(service) = services.first() {
+        step.command = format!("wardroom service update --force {service}");
+        step.services_to_restart = services.into_iter().collect();
+    } else if first.memory.is_some() && !leak.credentials.iter().any(credentials::still_works) {
+        step.detail += "; restart that, and write it off only if this step stays unknown";
+        step.command = format!("wardroom secret write-off {}@{}", secret.name, first.version);
     }
     step
+}
+
+/// The step about running programs if none is known to have the value. That proves nothing while they can still get it.
+fn step_without_known_readers(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Step {
+    let goal = Goal::Unused;
+    let mut uses = leak.credentials.iter().flat_map(|credential| &credential.uses);
+    if let Some(usage) = uses.find(|usage| usage.end() == CredentialUseEnd::ByPerson) {
+        return Step { command: usage.command.clone(), ..Step::pending(goal, usage.text.clone()) };
+    }
+    if let Some(detail) = describe_use_in_swarm(view, secret, leak) {
+        return Step::pending(goal, detail);
+    }
+    let mut files = view.file_records.owned_by(&secret.id).filter(|file| leak.versions.contains(&file.version));
+    if files.any(|file| file.state() != FileRecordState::Erased) {
+        return Step::pending(goal, "once its files are erased".to_owned());
+    }
+    Step::done(goal, "according to the workers".to_owned())
 }
 
 /// Checks that the managers, or Docker on a Docker Swarm, no longer store the leaked value in any version.
@@ -271,6 +317,7 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
     let goal = if Capabilities::of(view).confirms_erasures { Goal::Erased } else { Goal::RemovedFromContainers };
     let mut pending = BTreeSet::new();
     let mut lost = BTreeSet::new();
+    let mut is_unreachable = false;
     for number in &leak.versions {
         // Use the suspect machines that the leak analysis has found. `Copies::find` would miss them for a version that
         // the view no longer lists.
@@ -278,17 +325,19 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
             suspect_machines: leak.suspect_machines.iter().collect(),
             ..Copies::find(view, &secret.id, VersionScope::One(*number))
         };
+        is_unreachable |= copies.pending.iter().any(|file| remains::is_unreachable(view, file));
         pending.extend(copies.pending_locations(view));
         lost.extend(copies.lost_locations(view));
     }
     if pending.is_empty() && lost.is_empty() {
         // The view lists no copy, but the audit log may show a file whose node was removed before it confirmed.
         return match leak.holders.iter().find(|holder| !holder.is_erased()) {
-            Some(holder) => Step::pending(goal, format!("{} held it on a removed node", holder.name)),
+            Some(holder) => Step::unknown(goal, format!("{} held it on a removed node", holder.name)),
             None => Step::done(goal, "no task has a file with it".to_owned()),
         };
     }
 
+    let evidence = if is_unreachable || !lost.is_empty() { Evidence::Unknown } else { Evidence::UnderWay };
     let certainty = if lost.is_empty() { "still" } else { "may still be" };
     let summary = format!("{certainty} in {}", list_or_count(pending.union(&lost).cloned().collect(), "place"));
     let mut details = Vec::new();
@@ -298,7 +347,7 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
     if !lost.is_empty() {
         details.push(format!("may still be in {}", list_locations(view, lost)));
     }
-    Step { summary: Some(summary), ..Step::pending(goal, details.join("; ")) }
+    Step { summary: Some(summary), evidence, ..Step::pending(goal, details.join("; ")) }
 }
 
 fn list_locations(view: &ClusterView, locations: BTreeSet<String>) -> String {

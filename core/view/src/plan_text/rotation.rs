@@ -11,7 +11,7 @@ use wardroom_api::v1::{
 use super::line::{MAX_SIMILAR_LINES, PlanLine, merge_similar_lines};
 use crate::copies::{self, swarm};
 use crate::order::natural_order;
-use crate::{format, grants, old_values, secrets, service_status, time};
+use crate::{credentials, format, grants, old_values, secrets, service_status, time};
 
 /// If there are more tasks or nodes than this, a line counts them instead of naming them.
 const MAX_NAMES: usize = 8;
@@ -337,11 +337,26 @@ fn describe_old_value(
     rotated: &PlannedRotation,
     is_erasure_delayed: bool,
 ) -> String {
+    let when = match credentials::retire_after_ms(secret) {
+        wait_ms if wait_ms > 0 && !rotated.erases_old => {
+            format!("after {}, once nothing uses it", time::long_duration(i64::try_from(wait_ms).unwrap_or(i64::MAX)))
+        }
+        _ => "once nothing uses it".to_owned(),
+    };
     if let Some(hook) = &secret.retire_hook {
-        return format!("is permanently retired by hook {} once nothing uses it", hook.name);
+        return format!("is permanently retired by hook {} {when}", hook.name);
     }
-    if secret.credentials.iter().any(|credential| credential.version == secret.current) {
-        return "is destroyed, its account disabled and its sessions ended, once nothing uses it".to_owned();
+    if secret.schedule.is_some() && secret.credentials.iter().any(|credential| credential.version == secret.current) {
+        let previous = credentials::pending_withdrawals(secret)
+            .into_iter()
+            .rfind(|old| credentials::still_works(old) && !credentials::is_reused_by_current_version(old));
+        let previous = previous
+            .filter(|_| rotated.restored_version.is_none())
+            .map(|old| format!("; v{} stops working now", old.version));
+        return format!(
+            "is destroyed, its account disabled and its sessions ended, {when}{}",
+            previous.unwrap_or_default()
+        );
     }
     if is_erasure_delayed {
         return "stays for now, and is erased once nothing needs it".to_owned();

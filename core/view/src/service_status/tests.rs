@@ -375,7 +375,7 @@ fn a_task_may_start_for_as_long_as_its_reload_hook_may_run() {
     assert_eq!(label(None, 10_000), "failed");
     assert_eq!(label(Some(reload.clone()), 39_000), "starting");
     assert_eq!(label(Some(reload), 40_000), "failed");
-    assert_eq!(label(Some(Reload { how: How::restart_unit("app") }), 200_000), "starting");
+    assert_eq!(label(Some(Reload { how: How::restart_units(&["app".into()]) }), 200_000), "starting");
 }
 
 #[test]
@@ -388,7 +388,7 @@ fn a_step_includes_the_time_limit_of_the_reload_hook() {
     };
     let added_ms = |how| step_ms(Some(Reload { how })) - step_ms(None);
     assert_eq!(added_ms(Some(How::Unit("nginx".into()))), 30_000);
-    assert_eq!(added_ms(How::restart_unit("app")), 200_000);
+    assert_eq!(added_ms(How::restart_units(&["app".into()])), 200_000);
 }
 
 #[test]

@@ -224,7 +224,9 @@ async fn import_all(environment: &str, steps: Vec<PlannedImport>, session: &mut 
     // Someone who imports the wrong file would overwrite real values. Without this note, the output would look just
     // like that of a harmless first import.
     if rotations > 0 {
-        let note = format!("{rotations} of these had another value; `wardroom secret rollback NAME` returns to it");
+        let note = format!(
+            "{rotations} of these had another value; `wardroom secret rollback NAME` returns to it unless it is retired"
+        );
         session.output.note(&note);
     }
     batch::combine_errors(errors)

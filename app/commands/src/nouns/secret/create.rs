@@ -11,7 +11,7 @@ use wardroom_api::v1::PlanAction;
 use wardroom_report::Report;
 use wardroom_spec::duration;
 
-use super::{check_expiry_supported, check_retire_hook_supported, check_rotate_hours_supported, note_if_expired};
+use super::{check_expiry_supported, check_retire_hook_supported, check_schedule_supported, note_if_expired};
 use crate::arguments::Source;
 use crate::input::secret_value;
 use crate::nouns::secret::requests::create_request;
@@ -66,6 +66,9 @@ pub struct RotationSchedule {
     /// Rotate for --max-age only in these hours, e.g. 'mon-fri 02:00-05:00 Europe/Berlin'; 'any' disables this
     #[arg(long, value_name = "HOURS", value_parser = NonEmptyStringValueParser::new())]
     pub rotate_hours: Option<String>,
+    /// Keep an old key or database account valid for at least this long after a rotation (default 1h)
+    #[arg(long, value_name = "DURATION", value_parser = duration::parse)]
+    pub retire_after: Option<Duration>,
 }
 
 /// `secret create`: checks that the cluster supports the options, reads the value, has the plan approved, and stores
@@ -74,7 +77,7 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
     let request = create_request(create)?;
     check_expiry_supported(create.expires, session).await?;
     check_retire_hook_supported(create.retire_hook.is_some(), session).await?;
-    check_rotate_hours_supported(create.schedule.rotate_hours.as_deref(), session).await?;
+    check_schedule_supported(&create.schedule, session).await?;
     if create.schedule.from.is_some() && !session.target.capabilities().has_sources {
         return Err(Session::not_on_docker_swarm("sources"));
     }

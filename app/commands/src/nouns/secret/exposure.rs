@@ -117,7 +117,13 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
     if let Some(step) = exposure.next_step() {
         output.line(&format!("Next: {}", output.advice.add_cluster_options(&step.command)))?;
         if step.is_rotation && !has_source {
-            output.line("Add the new value to that command: a FILE, - to type or pipe it, or --generate 32.")?;
+            // A provider would not know a generated key.
+            let ways = if exposure.credentials.is_empty() {
+                "a FILE, - to type or pipe it, or --generate 32"
+            } else {
+                "a FILE, or - to type or pipe it"
+            };
+            output.line(&format!("Add the new value to that command: {ways}."))?;
         }
     }
     if let Some(sql) = exposure.next_sql() {
@@ -128,13 +134,13 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
     exposure.limitations.iter().try_for_each(|sentence| output.line(sentence))
 }
 
-/// Prints the steps to contain the leak, each marked as done or open.
+/// Prints the steps to contain the leak, each marked as done, open or unknown.
 fn print_steps(exposure: &Exposure, output: &Output) -> Result<(), Report> {
     let progress = format!("{} of {} done", exposure.steps_done(), exposure.steps.len());
     output.text(&format!("Steps to contain the leak, {progress} ({}):\n", exposure.describe_state()))?;
     let mut steps = Table::without_headings();
     for step in &exposure.steps {
-        steps.row([if step.is_done { "done" } else { "open" }, step.goal.text(), &step.detail]);
+        steps.row([step.state(), step.goal.text(), &step.detail]);
     }
     output.text(&steps.render())
 }
@@ -144,8 +150,11 @@ fn steps_json(exposure: &Exposure) -> Value {
 }
 
 fn step_json(step: &Step) -> Value {
-    let Step { goal, is_done, detail, command, sql, .. } = step;
-    json!({ "goal": goal.text(), "done": is_done, "proof": detail, "command": command, "sql": sql })
+    let Step { goal, evidence, detail, command, sql, .. } = step;
+    json!({
+        "goal": goal.text(), "done": step.is_done(), "evidence": evidence.text(), "proof": detail, "command": command,
+        "sql": sql,
+    })
 }
 
 fn holder_json(holder: &Holder) -> Value {

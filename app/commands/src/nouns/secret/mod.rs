@@ -126,16 +126,18 @@ async fn check_expiry_supported(expires: Option<time::Expiry>, session: &Session
     Ok(())
 }
 
-/// Fails if `--rotate-hours` is used with a Docker Swarm, or with older managers, which would ignore it.
-async fn check_rotate_hours_supported(hours: Option<&str>, session: &Session) -> Result<(), Report> {
-    if hours.is_none() {
-        return Ok(());
-    }
+/// Fails if `--retire-after` or `--rotate-hours` is used with a Docker Swarm, or with managers that would ignore it.
+async fn check_schedule_supported(schedule: &create::RotationSchedule, session: &Session) -> Result<(), Report> {
+    let (option, feature) = match (schedule.retire_after, &schedule.rotate_hours) {
+        (Some(_), _) => ("--retire-after", Feature::Proofs),
+        (None, Some(_)) => ("--rotate-hours", Feature::Credentials),
+        (None, None) => return Ok(()),
+    };
     if !session.target.capabilities().has_rotation_policies {
         return Err(Session::not_on_docker_swarm("schedules"));
     }
-    if !session.cluster().await?.supports(Feature::Credentials) {
-        let text = "--rotate-hours can be set only after every manager has been upgraded to this release";
+    if !session.cluster().await?.supports(feature) {
+        let text = format!("{option} can be set only after every manager has been upgraded to this release");
         return Err(Report::new(Exit::Conflict, text).hint("`wardroom node ls` shows the release of each node"));
     }
     Ok(())
@@ -336,6 +338,10 @@ fn print_version_notes(secret: &v1::Secret, now_ms: i64, output: &Output) {
     }
     if !secret.rotate_hours.is_empty() {
         output.info(&format!("rotation hours: {}", secret.rotate_hours));
+    }
+    if !secret.credentials.is_empty() {
+        let wait = duration::format(wardroom_view::credentials::retire_after_ms(secret));
+        output.info(&format!("retire after: {wait}"));
     }
     for credential in wardroom_view::credentials::pending_withdrawals(secret) {
         output.info(&wardroom_view::credentials::describe_problem(&credential));

@@ -18,7 +18,7 @@ use wardroom_view::secrets::version_names;
 
 use super::create::RotationSchedule;
 use super::requests::{external_source_settings, update_request};
-use super::{check_expiry_supported, check_retire_hook_supported, check_rotate_hours_supported};
+use super::{check_expiry_supported, check_retire_hook_supported, check_schedule_supported};
 use super::{note_if_expired, secret_unless_version_name};
 use crate::nouns::secret::requests::prune_request;
 use crate::output::Ask;
@@ -219,6 +219,9 @@ fn update_plan(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Plan {
         Some("") => plan.step(PlanAction::Swap, "retire hook", "none"),
         Some(name) => plan.step(PlanAction::Swap, "retire hook", format!("{name} revokes each replaced value")),
     }
+    if let Some(ms) = request.retire_after_ms {
+        plan.step(PlanAction::Swap, "retire after", duration::format(ms));
+    }
     if let Some(hours) = &request.rotate_hours {
         plan.step(PlanAction::Swap, "rotation hours", wardroom_view::alerts::setting_or_any(hours));
     }
@@ -254,6 +257,14 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
         warnings.push(format!("hook {hook} will not retire {name} {versions}: revoke it at the provider yourself"));
     }
 
+    let generates = request
+        .schedule
+        .as_ref()
+        .is_some_and(|schedule| matches!(schedule.source, Some(v1::schedule::Source::Generate(_))));
+    if generates && secret.retire_hook.is_some() && secret.current_version().is_some_and(|version| !version.generated) {
+        warnings.push(format!("the provider of {name} will not know a generated key; use --rotate-hook"));
+    }
+
     let removes_max_age = request.max_age_ms == Some(0);
     let has_next_rotation = secret.due_at_ms > 0;
     let keeps_schedule = has_next_rotation && !request.schedule_off && request.schedule.is_none();
@@ -273,7 +284,7 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
 pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
     check_expiry_supported(update.expires, session).await?;
     check_retire_hook_supported(update.retire_hook.is_some(), session).await?;
-    check_rotate_hours_supported(update.schedule.rotate_hours.as_deref(), session).await?;
+    check_schedule_supported(&update.schedule, session).await?;
     let message = update_request(update)?;
     let secret = secret_unless_version_name(&update.reference, session).await?;
     if !session.approve(Ask::Never, Calls::of(&message), async { Ok(update_plan(&secret, &message)) }).await? {

@@ -37,6 +37,7 @@ pub fn create_request(create: &SecretCreate) -> Result<v1::CreateSecretRequest, 
         ends_at_ms: create.expires.unwrap_or(Expiry::Never).at_ms(),
         retire_hook: create.retire_hook.clone().unwrap_or_default(),
         rotate_hours: rotate_hours(&create.schedule).unwrap_or_default(),
+        retire_after_ms: create.schedule.retire_after.map(duration::millis),
     })
 }
 
@@ -68,14 +69,15 @@ pub fn update_request(update: &SecretUpdate) -> Result<v1::UpdateSecretRequest, 
         ends_at_ms: update.expires.map(Expiry::at_ms),
         retire_hook,
         rotate_hours: rotate_hours(&update.schedule),
+        retire_after_ms: update.schedule.retire_after.map(duration::millis),
     };
 
     let unchanged = v1::UpdateSecretRequest { reference: update.reference.clone(), ..Default::default() };
     if request == unchanged {
         return Err(Report::usage("nothing to change").hint(
             "specify --label-add, --label-rm, --max-age, --expires, --keep, --keep-for, --from, --rotate-generate, \
-             --rotate-hook, --rotate-hours, --rotate-off, --retire-hook, --retire-off or --lease; to set a new value, \
-             use `secret rotate`",
+             --rotate-hook, --rotate-hours, --rotate-off, --retire-hook, --retire-after, --retire-off or --lease; \
+             to set a new value, use `secret rotate`",
         ));
     }
     Ok(request)
@@ -128,6 +130,14 @@ pub fn rollback_version(secret: &v1::Secret, requested: Option<u32>) -> Result<u
     }
     if let Some(previous) = wardroom_view::secrets::rollback_target(secret) {
         return Ok(previous.number);
+    }
+    if let Some(older) = secret.versions.iter().rfind(|version| {
+        version.state() == v1::VersionState::Superseded
+            && !secret.versions_with_value_of(version).any(|same| same.number == secret.current)
+    }) {
+        let text = format!("the previous value of {} was retired, revoked or destroyed", secret.name);
+        let hint = format!("rotate it to a new value, or add `--to {}` if that older value still works", older.number);
+        return Err(Report::new(Exit::Conflict, text).hint(hint));
     }
     let hint = match external_source_settings(secret) {
         Some(_) => "rotate it without a value, to get the next one from its source",

@@ -144,12 +144,12 @@ pub struct ReloadHook {
     /// Set the signal for --reload-pidfile (default SIGHUP)
     #[arg(long, value_name = "SIGNAL", requires = "reload_pidfile")]
     pub reload_signal: Option<String>,
-    /// Files executor: when the files change, reload this systemd unit
+    /// Files executor: when the files change, reload this systemd unit (repeatable)
     #[arg(long, value_name = "UNIT", conflicts_with = "reload_pidfile")]
-    pub reload_unit: Option<String>,
-    /// Files executor: stop this systemd unit before the files change, and start it afterwards
+    pub reload_unit: Vec<String>,
+    /// Files executor: stop this systemd unit before the files change, and start it afterwards (repeatable)
     #[arg(long, value_name = "UNIT", conflicts_with_all = ["reload_pidfile", "reload_unit", "reload_cmd"])]
-    pub restart_unit: Option<String>,
+    pub restart_unit: Vec<String>,
     /// Files executor: when the files change, run this command
     #[arg(long, value_name = "COMMAND", conflicts_with_all = ["reload_pidfile", "reload_unit"])]
     pub reload_cmd: Option<String>,

@@ -25,6 +25,8 @@ struct PolicyFields {
     hours: Option<FieldRef<Line>>,
     keep: FieldRef<Line>,
     retire_hook: FieldRef<Line>,
+    /// `None` unless the secret is a database account or a key with a retire hook.
+    retire_after: Option<FieldRef<Line>>,
 }
 
 fn max_age_text(secret: &Secret) -> String {
@@ -33,6 +35,10 @@ fn max_age_text(secret: &Secret) -> String {
 
 fn expiry_text(secret: &Secret) -> String {
     secrets::expires_at_ms(secret).map(time::date_and_time).unwrap_or_default()
+}
+
+fn retire_after_text(secret: &Secret) -> String {
+    duration::format(wardroom_view::credentials::retire_after_ms(secret))
 }
 
 fn retire_hook_name(secret: &Secret) -> &str {
@@ -68,7 +74,10 @@ impl PolicyFields {
             form.add(proposed_line("Expires", &expiry_text(secret)).hint("such as 2027-03-01; empty: unknown"));
         let retire_hook =
             form.add(proposed_line("Retire hook", retire_hook_name(secret)).hint("revokes old values; empty: none"));
-        Self { max_age, expires, is_automatic, hours, keep, retire_hook }
+        let retire_after =
+            proposed_line("Retire after", &retire_after_text(secret)).hint("the time for a rollback, or 0");
+        let retire_after = (!secret.credentials.is_empty()).then(|| form.add(retire_after));
+        Self { max_age, expires, is_automatic, hours, keep, retire_hook, retire_after }
     }
 
     /// Returns the options of `secret update` for the fields that differ from the secret's current settings.
@@ -106,6 +115,11 @@ impl PolicyFields {
             line.extend(if hook.is_empty() { args(["--retire-off"]) } else { args(["--retire-hook", hook]) });
         }
 
+        if let Some(wait) = self.retire_after
+            && wait.text(form) != retire_after_text(secret)
+        {
+            line.extend(args(["--retire-after", wait.text(form)]));
+        }
         if self.keep.text(form) != secret.keep_versions.to_string() {
             line.extend(args(["--keep", self.keep.text(form)]));
         }

@@ -208,13 +208,15 @@ fn read_reload(node: &Node, subject: &str, problems: &mut Problems) -> Option<v1
     if let Some(pidfile) = read_pidfile_signal(&mut fields) {
         methods.push(reload::How::Pidfile(pidfile));
     }
-    if let Some(unit) = fields.take_text("unit") {
-        methods.push(reload::How::Unit(unit));
-    }
-    if let Some(unit) = fields.take_located_text("restart_unit") {
-        match reload::How::restart_unit(&unit.value) {
+    for (key, hook) in
+        [("unit", reload::How::reload_units as fn(&[String]) -> _), ("restart_unit", reload::How::restart_units)]
+    {
+        let Some(text) = fields.take_located_text(key) else { continue };
+        // As in a unit file, spaces separate the names.
+        let units: Vec<String> = text.value.split_whitespace().map(str::to_owned).collect();
+        match hook(&units) {
             Some(method) => methods.push(method),
-            None => fields.problems.refuse(&unit.location, format!("{subject}: restart_unit is not a valid unit name")),
+            None => fields.problems.refuse(&text.location, format!("{subject}: {key} is not a valid unit name")),
         }
     }
     if let Some(command) = read_reload_command(&mut fields) {

@@ -7,7 +7,6 @@ use wardroom_state::State;
 use wardroom_state::model::credential::{CredentialKey, Kind, Stage, Use};
 use wardroom_state::model::file_record::FileRecordKey;
 use wardroom_state::model::secret::Secret;
-use wardroom_state::model::service::{Executor, OnChange};
 use wardroom_state::model::task::Task;
 
 use super::Plan;
@@ -27,17 +26,19 @@ pub(super) fn add_rotation_warnings(plan: &mut Plan, state: &State, secret: &Sec
         }
         Kind::Key
     } else if database_path(state, secret).is_some() {
-        if erase_old {
-            warn_about_open_connections(plan, state, secret);
-        }
         Kind::Account
     } else {
         return;
     };
 
-    for reason in uses::holders_of_version(state, &secret.id, current, kind, state.at_ms()) {
+    for reason in uses::holders_of_version(state, &secret.id, current, i64::MAX) {
         let outlasts_rotation = match &reason {
-            Use::Pin { .. } | Use::PreviousPin { .. } | Use::NodeDown { .. } | Use::SwarmNode { .. } => true,
+            Use::Pin { .. }
+            | Use::PreviousPin { .. }
+            | Use::NodeDown { .. }
+            | Use::SwarmNode { .. }
+            | Use::InMemory { .. }
+            | Use::LostCopy { .. } => true,
             Use::RenderedFile { location } => !is_rerendered_on_change(state, secret, location),
             _ => false,
         };
@@ -75,24 +76,6 @@ fn is_rerendered_on_change(state: &State, secret: &Secret, location: &str) -> bo
     })
 }
 
-/// Warns about each service that may pick up the new database password without restarting. Such a program can keep its
-/// open connections to the old account, so we cannot disable that account until the service is restarted.
-fn warn_about_open_connections(plan: &mut Plan, state: &State, secret: &Secret) {
-    for spec in state.services_with(&secret.id).map(|service| &service.spec) {
-        let mut grants = spec.grants.iter().filter(|grant| grant.secret == secret.id && grant.pinned.is_none());
-        let can_restart_program =
-            !spec.one_off && !spec.run.executor.is_swarm() && spec.run.executor != Executor::Files;
-        if can_restart_program && grants.any(|grant| grant.on_change != OnChange::Restart) {
-            let name = &spec.name;
-            let text = format!(
-                "if {name} reads the new value without a restart, the old account stays enabled until you run \
-                 `wardroom service update --force {name}`"
-            );
-            plan.add_check(CheckLevel::Warn, text);
-        }
-    }
-}
-
 /// Adds to a revocation's plan the steps that disable database accounts and revoke keys at their provider. `version` is
 /// `None` if the whole secret is revoked.
 pub(super) fn add_revocation_steps(plan: &mut Plan, state: &State, secret: &Secret, version: Option<u32>) {
@@ -100,6 +83,16 @@ pub(super) fn add_revocation_steps(plan: &mut Plan, state: &State, secret: &Secr
         .credentials_of(&secret.id)
         .filter(|(key, credential)| credential.is_open() && version.is_none_or(|number| number == key.version))
         .collect();
+    for (key, credential) in &open_credentials {
+        for reason in &credential.uses {
+            if let Use::InMemory { location, .. } = reason {
+                plan.add_check(
+                    CheckLevel::Warn,
+                    format!("v{} stops working, although {location} may still use it", key.version),
+                );
+            }
+        }
+    }
     let awaits_restore_confirmation = state.outside_held_since_ms().is_some();
     let restore_condition = if awaits_restore_confirmation {
         ", once an administrator confirms that the old cluster is shut down"

@@ -345,7 +345,8 @@ pub(crate) fn repeats_revocation(state: &State, secret: &Secret, version: Option
     let has_pending_withdrawal =
         state.old_credentials(&secret.id).any(|(key, _)| version.is_none_or(|number| number == key.version));
     // A source may have created accounts that are not on record. Only revoking the whole secret disables those.
-    let may_have_accounts = version.is_none() && issuing_source_path(secret).is_some();
+    let may_have_accounts = version.is_none() && issuing_source_path(secret).is_some()
+        || state.database_check(&secret.id).is_some_and(|check| !check.enabled_again.is_empty());
     (has_pending_withdrawal || may_have_accounts)
         && already_revoked_refusal(state, secret, version, &versions).is_some()
 }

@@ -87,9 +87,13 @@ pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> 
     let mut plan = Plan::new(state, health);
     let mut current_version = None;
     for key in copies {
-        let Some(copy) = state.unconfirmed_copy(key) else { continue };
-        let version = format!("{} v{}", copy.secret_name, key.version);
-        plan.add_step(PlanAction::WriteOff, &version, copy.location());
+        let location = match (state.unconfirmed_copy(key), state.memory_copy(key)) {
+            (Some(copy), _) => copy.location(),
+            (None, Some(copy)) => format!("the memory of {}", copy.location()),
+            (None, None) => continue,
+        };
+        let version = format!("{} v{}", state.secret_name_of_file(key).unwrap_or_default(), key.version);
+        plan.add_step(PlanAction::WriteOff, &version, location);
         if state.secrets().get(&key.secret).is_some_and(|secret| secret.current == Some(key.version)) {
             current_version = Some(version);
         }

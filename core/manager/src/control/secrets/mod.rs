@@ -17,6 +17,7 @@ pub(crate) mod unconfirmed_copies;
 use wardroom_api::v1;
 use wardroom_keys::SecretBytes;
 use wardroom_state::command::{Command, CreateSecret};
+use wardroom_state::model::credential::Kind;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{EncryptedValue, Schedule, Secret, Version};
 use wardroom_state::refusal::{Noun, Refusal};
@@ -25,14 +26,16 @@ use wardroom_state::{State, validate};
 pub(crate) use self::new_version::rotate;
 pub(crate) use self::revocations::{remove, revoke};
 pub(crate) use self::settings::update;
+use crate::auth::member::Member;
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
 use crate::control::operator_limits;
 use crate::hooks::SourceReply;
 use crate::secret_values::{check_template, decrypt, encrypt, set_expiry_command};
-use crate::sources::accounts;
 use crate::sources::identities::{self, NewValue};
+use crate::sources::{accounts, equal_values};
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 use crate::wire::value_origin::ValueOrigin;
 use crate::{sources, wire};
 
@@ -46,6 +49,9 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
         return Err(Refusal::ScheduleWithoutAge.into());
     }
     rotations::check_retire_hook(&call, &request.retire_hook)?;
+    if request.retire_after_ms.is_some() {
+        call.require(NeedsUpgrade::RetireAfter)?;
+    }
     rotations::check_hours(&call, &request.rotate_hours, schedule.as_ref())?;
     if request.name.starts_with(validate::SOURCE_PREFIX) {
         source_checks::check_may_define(&call)?;
@@ -59,6 +65,9 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     let SourceReply { value, value_expires_at_ms, .. } =
         obtain_value(&call, request.value.take(), &request.name, None, request.max_age_ms).await?;
     check_template(template, &value)?;
+    if let Some(refusal) = equal_values::retirement_refusal(&call, &value) {
+        return Err(Failure::precondition(refusal));
+    }
     let id = SecretId::new(call.new_id());
     let version = encrypt(&call, &id, &value, origin);
     let expires_at_ms = value_expires_at_ms.or(requested_expiry(request.ends_at_ms));
@@ -95,9 +104,24 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     if !request.rotate_hours.is_empty() {
         commands.push(rotations::set_hours(&id, &request.rotate_hours));
     }
+    commands.extend(request.retire_after_ms.map(|ms| rotations::set_retire_after(&id, ms)));
     commands.extend(tracking_commands);
     let index = call.propose_all(commands).await?;
     Ok(v1::CreateSecretResponse { id: id.to_string(), version_id, index })
+}
+
+/// Names the other secrets that use the credential in a version, or in the current one. `effect` follows the version in
+/// each sentence. A member gets none, because plans would let it guess the values of other teams.
+fn shared_value_warnings(call: &Call, id: &SecretId, version: Option<u32>, effect: &str) -> Vec<String> {
+    let number = call.replica.read(|state| {
+        let number = version.or(state.secrets().get(id)?.current)?;
+        (state.has_working_credential(id, number) && Member::for_caller(state, &call.caller).is_none())
+            .then_some(number)
+    });
+    let Some(number) = number else { return Vec::new() };
+    let uses = equal_values::uses_of_version(call, id, number);
+    let texts = uses.iter().map(|reason| wire::credentials::describe_use(reason, "", number, Kind::Key).text);
+    texts.map(|text| format!("v{number} {effect} {text}")).collect()
 }
 
 /// Converts the expiry date of a request, in which 0 stands for none.

@@ -45,7 +45,10 @@ pub(super) fn plan_checks(
             let problem = "may have been revoked at its provider by the retire hook";
             checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
         }
-        Ok(false) => {}
+        Ok(false) => {
+            let refusal = sources::equal_values::retirement_refusal(context, new_value);
+            checks.extend(refusal.map(|text| new_check(CheckLevel::Blocked, text)));
+        }
     }
 
     let Ok(Some(current)) = sources::current_value(context, id) else { return checks };

@@ -1,6 +1,6 @@
 //! Rotates a secret on request: gets the new value, plans the rotation, and proposes the new version.
 
-use wardroom_api::v1;
+use wardroom_api::{ValueCheck, v1};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::command::{Command, RotateSecret};
@@ -50,9 +50,14 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     // below would be outdated at once.
     let retry_if_disabling_failed = !request.plan_only;
     accounts::wait_for_previous_account(&call, &request.reference, retry_if_disabling_failed).await;
+    let is_from_source =
+        requested_value.as_ref().is_some_and(|value| matches!(value.source, Some(v1::value::Source::From(_))));
+    if is_from_source && !request.plan_only && !call.is_rehearsal() {
+        free_previous_account(&call, &mut request).await?;
+    }
     let secret = call.replica.read(|state| {
         let secret = find_whole_secret(state, &request.reference)?;
-        source_checks::check_is_not_followed(secret, requested_value.as_ref())?;
+        source_checks::check_is_not_followed(state, secret, requested_value.as_ref())?;
         Ok::<_, Failure>(RotatedSecret {
             id: secret.id.clone(),
             version_index: secret.version_index,
@@ -98,6 +103,20 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
         version_name,
         index,
     })
+}
+
+/// Disables the previous database account if it is only kept for a rollback, because the rotation needs it.
+async fn free_previous_account(call: &Call, request: &mut v1::RotateSecretRequest) -> Result<(), Failure> {
+    let kept = call
+        .replica
+        .read(|state| accounts::kept_for_rollback(state, &find_whole_secret(state, &request.reference).ok()?.id));
+    let Some(key) = kept else { return Ok(()) };
+    // This cannot be undone, and changes the secret. So check the rotation and its confirmed plan now.
+    let warnings = accounts::check_next_value(call, &key.secret).await?;
+    plan_rotation(call, request, &key.secret, None, warnings)?;
+    request.plan_basis.clear();
+    accounts::free_for_next_rotation(call, &key).await;
+    Ok(())
 }
 
 /// Gets the value for a rotation, from an earlier version or as [`obtain_value`] does. An expiry date from a source
@@ -155,16 +174,26 @@ fn plan_rotation(
         _ => None,
     };
     let now_ms = call.now_ms();
+    let shared_value_warnings =
+        super::shared_value_warnings(call, id, None, "keeps working after the rotation, because");
 
     call.make_plan(&request.plan_basis, |state, health| {
         let secret = state.find_secret(id.as_str())?;
         let mut plan = plan::rotation(state, secret, fingerprint, request.erase_old, health)?;
-        for text in source_warnings {
+        for text in source_warnings.into_iter().chain(shared_value_warnings) {
             plan.add_check(v1::CheckLevel::Warn, text);
         }
         let Some(value) = value else { return Ok(plan) };
         for text in new_value_warnings(state, secret, &value.bytes, value.expires_at_ms.is_some(), now_ms) {
             plan.add_check(v1::CheckLevel::Warn, text);
+        }
+        let current = secret.current.and_then(|number| secret.versions.get(&number));
+        if value.origin == ValueOrigin::Generated
+            && state.retire_hooks().contains_key(id)
+            && current.is_some_and(|current| ValueOrigin::of_version(&current.id) == ValueOrigin::Manual)
+        {
+            let problem = "is generated, so the key's provider does not know it, and the old key is not retired";
+            plan.add_check(v1::CheckLevel::Warn, ValueCheck::Problem(problem).to_string());
         }
         plan.add_checks_that_may_block(value_checks);
         if let Some(number) = value.earlier_version {

@@ -65,8 +65,13 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
     check_may_change(&call, &request.reference)?;
     let RevokedSecret { id: secret, version, version_index, success_note, untracked_database, is_retry } =
         call.replica.read(|state| RevokedSecret::read(state, &request))?;
+    let warnings = super::shared_value_warnings(&call, &secret, version, "stops working, although");
     let plan = call.make_plan(&request.plan_basis, |state, health| {
-        plan::revocation(state, state.find_secret(secret.as_str())?, version, request.shred, health)
+        let mut plan = plan::revocation(state, state.find_secret(secret.as_str())?, version, request.shred, health)?;
+        for text in warnings {
+            plan.add_check(v1::CheckLevel::Warn, text);
+        }
+        Ok(plan)
     })?;
 
     // If the user has confirmed a plan, the revocation must fail if the secret has changed since we read it.
@@ -134,6 +139,7 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
 
     // First record the accounts and keys that have no record yet, because they cannot be identified without the values.
     let mut commands = identities::track_before_revoke(&call, &secret);
+    commands.extend(call.replica.read(|state| source_checks::give_up_accounts(state, &secret)));
     commands.push(Command::RemoveSecret { secret: secret.clone() });
     let index = call.propose_all(commands).await?;
     // The leader disables the accounts, unless the state's format is too old to record them.

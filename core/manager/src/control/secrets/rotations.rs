@@ -3,7 +3,7 @@
 
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::command::{Command, RetireChange};
+use wardroom_state::command::{Command, CredentialChange, RetireChange};
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationSteer};
 use wardroom_state::model::secret::Schedule;
@@ -103,6 +103,10 @@ pub(super) fn check_retire_hook(call: &Call, name: &str) -> Result<(), Failure> 
 pub(super) fn set_retire_hook(secret: &SecretId, name: &str) -> Command {
     let hook = (!name.is_empty()).then(|| name.to_owned());
     Command::Retire { secret: secret.clone(), change: RetireChange::SetHook(hook) }
+}
+
+pub(super) fn set_retire_after(secret: &SecretId, ms: u64) -> Command {
+    Command::Credential(CredentialChange::SetRetireAfter { secret: secret.clone(), ms })
 }
 
 /// Validates the times of day to which a secret's scheduled rotations should be limited, and checks that `schedule`

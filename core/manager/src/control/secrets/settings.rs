@@ -15,6 +15,7 @@ use crate::control::secrets::{
 use crate::secret_values::check_expiry_date;
 use crate::sources::accounts;
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 
 /// Changes a secret's labels and policy, but not its value. Checks the whole request before proposing anything.
 pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> CallResult<v1::UpdateSecretResponse> {
@@ -26,6 +27,9 @@ pub(crate) async fn update(call: Call, mut request: v1::UpdateSecretRequest) -> 
         check_new_expiry(&call, &request.reference, at_ms)?;
     }
     rotations::check_retire_hook(&call, request.retire_hook())?;
+    if request.retire_after_ms.is_some() {
+        call.require(NeedsUpgrade::RetireAfter)?;
+    }
     if request.schedule_off && request.schedule.is_some() {
         return Err(Failure::invalid("a schedule cannot be set and removed at the same time"));
     }
@@ -114,6 +118,7 @@ fn update_commands(
             commands.push(rotations::set_hours(&secret.id, hours));
         }
     }
+    commands.extend(request.retire_after_ms.map(|ms| rotations::set_retire_after(&secret.id, ms)));
     if let Some(at_ms) = request.ends_at_ms {
         commands.push(change_expiry_command(state, secret, at_ms)?);
     }

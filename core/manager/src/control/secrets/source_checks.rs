@@ -7,6 +7,8 @@ use serde_json::value::RawValue;
 use wardroom_api::v1;
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
+use wardroom_state::command::{Command, CredentialChange};
+use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Schedule, Secret};
 use wardroom_state::validate::SOURCE_PREFIX;
 use wardroom_view::credentials;
@@ -14,9 +16,10 @@ use wardroom_view::credentials;
 use crate::auth::member::Member;
 use crate::control::call::Call;
 use crate::hooks::SourceOperation;
-use crate::sources::{SourcePath, accounts};
+use crate::sources::{SourcePath, accounts, database_checks, database_path};
 use crate::wire;
 use crate::wire::error::Failure;
+use crate::wire::legacy::NeedsUpgrade;
 
 /// Tests whether a source answers, with its stored credentials or with a new definition. The response describes the
 /// value at the path, but never contains it.
@@ -41,6 +44,12 @@ pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Resu
     } else {
         source_path.request(&call, operation).await?
     };
+
+    // A member may test only its own paths, so it must not learn about the whole source.
+    let is_member = call.replica.read(|state| Member::for_caller(state, &call.caller).is_some());
+    if request.definition.is_none() && (has_path || !is_member) {
+        database_checks::test(&call, &request.from).await?;
+    }
 
     // If the value is a JSON object, the response has the names of its fields. `RawValue` avoids copying their values.
     let fields: Option<BTreeMap<String, &RawValue>> = serde_json::from_slice(answer.value.expose()).ok();
@@ -82,11 +91,14 @@ pub(crate) fn check_may_define(call: &Call) -> Result<(), Failure> {
 
 /// Refuses to set a value by hand if the secret is synced from an external source, which would soon overwrite that
 /// value.
-pub(crate) fn check_is_not_followed(secret: &Secret, value: Option<&v1::Value>) -> Result<(), Failure> {
+pub(crate) fn check_is_not_followed(state: &State, secret: &Secret, value: Option<&v1::Value>) -> Result<(), Failure> {
     let Some(value) = value else { return Ok(()) };
     let Some(Schedule::Follow { from, .. }) = secret.schedule.as_deref() else { return Ok(()) };
     if matches!(value.source, Some(v1::value::Source::From(_))) {
         return Ok(());
+    }
+    if matches!(value.source, Some(v1::value::Source::Earlier(_))) && database_path(state, secret).is_some() {
+        return Ok(NeedsUpgrade::RetireAfter.check(state)?);
     }
     Err(Failure::precondition(format!(
         "{name} is synced from {from}; to get its next value from there, run `wardroom secret rotate {name}` \
@@ -142,15 +154,35 @@ fn is_at_source(path: &str, source: &str) -> bool {
 /// Refuses to remove a source that is still needed to disable an account or to end its sessions.
 fn check_no_pending_withdrawals(state: &State, source: &str) -> Result<(), Failure> {
     for (key, credential) in state.credentials().filter(|(_, credential)| credential.is_open()) {
-        if credential.identity.source_path().is_some_and(|path| is_at_source(path, source)) {
-            let problem =
-                credentials::describe_problem(&wire::credentials::credential_to_proto(state, key, credential));
+        let is_current = state.secrets().get(&key.secret).is_some_and(|secret| secret.current == Some(key.version));
+        let credential_proto = wire::credentials::credential_to_proto(state, key, credential);
+        if !is_current
+            && !credentials::is_reused_by_current_version(&credential_proto)
+            && credential.identity.source_path().is_some_and(|path| is_at_source(path, source))
+        {
+            let problem = credentials::describe_problem(&credential_proto);
+            let name = &credential.secret_name;
+            let alternative = if credential.can_be_written_off() {
+                format!("give up with `wardroom secret write-off {name}`")
+            } else {
+                format!("disable it now with `wardroom secret revoke {name}@{}`", key.version)
+            };
             return Err(Failure::precondition(format!(
-                "source {source} is still needed, because {problem}; wait, or give up with \
-                 `wardroom secret write-off {}`",
-                credential.secret_name
+                "source {source} is still needed, because {problem}; wait, or {alternative}"
             )));
         }
     }
     Ok(())
+}
+
+/// Returns the command that gives up on the accounts that secrets have kept after `--rotate-off`, if `removed` is their
+/// source. Their leak reports then say that they may still work.
+pub(super) fn give_up_accounts(state: &State, removed: &SecretId) -> Option<Command> {
+    let source = state.secret_name(removed).strip_prefix(SOURCE_PREFIX)?;
+    let accounts = state.credentials().filter(|(_, account)| {
+        account.is_open() && account.identity.source_path().is_some_and(|path| is_at_source(path, source))
+    });
+    let keys: Vec<_> = accounts.map(|(key, _)| key.clone()).collect();
+    let reason = "its source was removed".to_owned();
+    (!keys.is_empty()).then_some(Command::Credential(CredentialChange::WriteOff { keys, reason }))
 }

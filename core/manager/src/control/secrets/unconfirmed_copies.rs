@@ -5,8 +5,9 @@ use wardroom_api::{VersionScope, v1};
 use wardroom_state::State;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::credential::CredentialKey;
-use wardroom_state::model::file_record::FileRecordKey;
+use wardroom_state::model::file_record::{FileRecordKey, Readers};
 use wardroom_state::model::ids::{NodeId, SecretId};
+use wardroom_state::model::task::Task;
 use wardroom_state::model::unconfirmed_copy::{Closure, SecretValues, UnconfirmedCopy};
 
 use crate::control::call::{Call, CallResult};
@@ -115,12 +116,21 @@ impl Selector<'_> {
     /// Up to [`COPIES_MAX`] copies of secret values that pass the filters, and whose erasure no worker will confirm. A
     /// copy that a running task still updates is left out.
     fn copies(&self, state: &State) -> Vec<FileRecordKey> {
-        state
-            .unconfirmed_copies()
-            .filter(|(key, copy)| self.matches_secret(&key.secret, &copy.secret_name))
-            .filter(|(key, copy)| !is_kept_up_to_date(state, key, copy))
-            .filter(|(key, copy)| self.matches_version(key.version) && self.matches_host(&copy.hostname))
-            .map(|(key, _)| key.clone())
+        let files = state.unconfirmed_copies().filter(|(key, copy)| !is_kept_up_to_date(state, key, copy));
+        // A running task gives its proof with a restart.
+        let in_memory = state.memory_copies_of_erased_files().filter(|(key, copy)| {
+            let can_restart = copy.readers == Readers::Task && state.tasks().get(&key.task).is_some_and(Task::is_live);
+            !can_restart && state.unconfirmed_copy(key).is_none()
+        });
+        files
+            .map(|(key, copy)| (key, &copy.secret_name, &copy.hostname))
+            .chain(in_memory.map(|(key, copy)| (key, &copy.secret_name, &copy.hostname)))
+            .filter(|(key, name, hostname)| {
+                self.matches_secret(&key.secret, name)
+                    && self.matches_version(key.version)
+                    && self.matches_host(hostname)
+            })
+            .map(|(key, ..)| key.clone())
             .take(COPIES_MAX)
             .collect()
     }
@@ -142,7 +152,11 @@ impl Selector<'_> {
     /// secret's current version are left out.
     fn failed_credentials(&self, state: &State) -> Vec<CredentialKey> {
         let mut keys = Vec::new();
-        for (key, credential) in state.credentials().filter(|(_, credential)| credential.failure.is_some()) {
+        for (key, credential) in state.credentials() {
+            let has_unreached_servers = state.account_notes(key).is_some_and(|notes| !notes.unreached.is_empty());
+            if !credential.can_be_written_off() && !has_unreached_servers {
+                continue;
+            }
             let is_current = state.secrets().get(&key.secret).is_some_and(|secret| secret.current == Some(key.version));
             if !is_current
                 && self.matches_secret(&key.secret, &credential.secret_name)

@@ -3,7 +3,7 @@
 use wardroom_api::TaskActivity;
 use wardroom_api::host_files::SWARM_MANAGER_FACT;
 use wardroom_state::command::{Actor, Command, Proposal, SwarmReport, TaskReport};
-use wardroom_state::model::credential::{Kind, Use};
+use wardroom_state::model::credential::Use;
 use wardroom_state::model::file_record::FileRecordState;
 use wardroom_state::model::ids::{SecretId, ServiceId, TaskId};
 use wardroom_state::model::node::NodeState;
@@ -46,7 +46,7 @@ fn synced() -> (TestCluster, TaskId) {
 
 /// The services of the Swarm that keep a version of `db` in use.
 fn swarm_users(cluster: &TestCluster, version: u32) -> Vec<String> {
-    let all = uses::holders_of_version(&cluster.state, &SecretId::new("db"), version, Kind::Key, cluster.now_ms);
+    let all = uses::holders_of_version(&cluster.state, &SecretId::new("db"), version, cluster.now_ms);
     all.into_iter()
         .filter_map(|reason| if let Use::SwarmService { name } = reason { Some(name) } else { None })
         .collect()

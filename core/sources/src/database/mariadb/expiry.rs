@@ -41,13 +41,43 @@ pub(super) async fn check_events_can_run(
     .into())
 }
 
-/// Creates or replaces the event that locks an account after `lifetime`. Returns when the event will run, in Unix
-/// milliseconds.
-pub(super) async fn schedule_lock(
+/// Says which of the accounts has an event that will not run. A replica stores events as disabled, and leaves them so
+/// when it is promoted.
+pub(super) async fn find_stopped_event(
+    connection: &mut Connection,
+    accounts: &[String],
+) -> Result<Option<String>, SourceError> {
+    for account in accounts {
+        let event = event_name(account);
+        let query =
+            format!("SELECT status, @@event_scheduler FROM mysql.event WHERE db = 'mysql' AND name = '{event}'");
+        let sql = match connection.rows(&query).await?.pop() {
+            Some([status, _]) if status != "ENABLED" => format!("ALTER EVENT mysql.{event} ENABLE"),
+            Some([_, scheduler]) if scheduler != "ON" => "SET GLOBAL event_scheduler = ON".to_owned(),
+            _ => continue,
+        };
+        return Ok(Some(format!(
+            "{account} will not expire, because its event does not run; as an admin, run: {sql};"
+        )));
+    }
+    Ok(None)
+}
+
+/// Locks an account after `lifetime`, or never. Returns that time in Unix milliseconds.
+pub(super) async fn set(
     connection: &mut Connection,
     account: &str,
-    lifetime: Duration,
-) -> Result<i64, SourceError> {
+    lifetime: Option<Duration>,
+) -> Result<Option<i64>, SourceError> {
+    match lifetime {
+        Some(lifetime) => schedule_lock(connection, account, lifetime).await.map(Some),
+        None => cancel_lock(connection, account).await.map(|()| None),
+    }
+}
+
+/// Creates or replaces the event that locks an account after `lifetime`. Returns when the event will run, in Unix
+/// milliseconds.
+async fn schedule_lock(connection: &mut Connection, account: &str, lifetime: Duration) -> Result<i64, SourceError> {
     // The server computes the time, because events follow its clock. They can be scheduled only at whole seconds.
     let query = format!("SELECT CEILING(UNIX_TIMESTAMP(NOW(3)) + {:.3})", lifetime.as_secs_f64());
     let seconds_text = connection.value(&query).await?.unwrap_or_default();

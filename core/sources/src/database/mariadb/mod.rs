@@ -6,10 +6,13 @@ mod expiry;
 mod grants;
 mod sessions;
 
+use std::time::Duration;
+
 use sha1::{Digest, Sha1};
 use wardroom_keys::hex;
 use zeroize::Zeroizing;
 
+use super::inspection::Inspection;
 use super::{
     Account, NewCredentials, Owner, RoleAccounts, has_expire_accounts_option, missing_role_error, new_password_error,
     replace_control_characters,
@@ -228,12 +231,7 @@ pub(super) async fn set_credentials(
     definers.revoke_extra_privileges(&mut connection, name).await?;
     definers.grant_missing_privileges(&mut connection, name).await?;
 
-    let expires_at_ms = if let Some(lifetime) = lifetime {
-        Some(expiry::schedule_lock(&mut connection, name, lifetime).await?)
-    } else {
-        expiry::cancel_lock(&mut connection, name).await?;
-        None
-    };
+    let expires_at_ms = expiry::set(&mut connection, name, lifetime).await?;
     unlock_with_password(&mut connection, role, name, password).await?;
     connection.close().await;
 
@@ -349,6 +347,28 @@ async fn remove_password(connection: &mut Connection, account: &str) -> Result<(
 pub(super) async fn try_login(request: &SourceRequest<'_>, account: &str, password: &str) -> Result<(), SourceError> {
     Connection::log_in(request, account, password).await?.close().await;
     Ok(())
+}
+
+pub(super) async fn inspect(request: &SourceRequest<'_>, enabled: &[String]) -> Result<Inspection, SourceError> {
+    let mut connection = Connection::log_in_as_source(request).await?;
+    let standbys = "SELECT 1 FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%' UNION \
+        SELECT 1 FROM information_schema.global_status WHERE variable_name = 'wsrep_cluster_size' \
+        AND variable_value > 1";
+    let has_standbys = connection.value(standbys).await?.is_some();
+    let expiry = expiry::find_stopped_event(&mut connection, enabled).await?;
+    connection.close().await;
+    Ok(Inspection { has_standbys, expiry, ..Inspection::default() })
+}
+
+pub(super) async fn set_expiry(
+    request: &SourceRequest<'_>,
+    account: &str,
+    lifetime: Option<Duration>,
+) -> Result<Option<i64>, SourceError> {
+    let mut connection = Connection::log_in_as_source(request).await?;
+    let expires_at_ms = expiry::set(&mut connection, account, lifetime).await?;
+    connection.close().await;
+    Ok(expires_at_ms)
 }
 
 #[cfg(test)]

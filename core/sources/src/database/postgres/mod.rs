@@ -14,6 +14,7 @@ use std::time::Duration;
 
 use tokio_postgres::error::SqlState;
 
+use super::inspection::Inspection;
 use super::server::PASSWORD_REQUIRED;
 use super::{
     Account, NewCredentials, Owner, RoleAccounts, has_expire_accounts_option, missing_role_error, new_password_error,
@@ -105,6 +106,7 @@ pub(super) async fn check(
     if connection.is_true(&format!("(SELECT rolreplication FROM pg_roles WHERE rolname = '{role}')")).await? {
         warnings.push(format!("the accounts of {role} do not get its REPLICATION attribute, and cannot replicate"));
     }
+    warnings.extend(role_login_warning(&connection, role).await?);
     Ok(warnings)
 }
 
@@ -290,4 +292,37 @@ pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &s
 pub(super) async fn try_login(request: &SourceRequest<'_>, account: &str, password: &str) -> Result<(), SourceError> {
     Connection::log_in(request, account, Some(password)).await?;
     Ok(())
+}
+
+pub(super) async fn inspect(request: &SourceRequest<'_>, role: &str) -> Result<Inspection, SourceError> {
+    let connection = Connection::log_in_as_source(request).await?;
+    Ok(Inspection {
+        has_standbys: connection.is_true("EXISTS (SELECT FROM pg_stat_replication)").await?,
+        role_login: role_login_warning(&connection, role).await?,
+        ..Inspection::default()
+    })
+}
+
+/// Every account can set the password of its role. So while the role can log in, a leaked account can keep its access.
+async fn role_login_warning(connection: &Connection, role: &str) -> Result<Option<String>, SourceError> {
+    if connection.is_true(&format!("EXISTS (SELECT FROM pg_roles WHERE rolname = '{role}' AND rolcanlogin)")).await? {
+        let sql = disable_sql(role);
+        return Ok(Some(format!("the role {role} itself can log in; once no program does, run: {sql};")));
+    }
+    let is_connected =
+        connection.is_true(&format!("EXISTS (SELECT FROM pg_stat_activity WHERE usename = '{role}')")).await?;
+    Ok(is_connected
+        .then(|| format!("the role {role} itself is logged in; to end that, run: {};", end_sessions_sql(role))))
+}
+
+pub(super) async fn set_expiry(
+    request: &SourceRequest<'_>,
+    account: &str,
+    lifetime: Option<Duration>,
+) -> Result<Option<i64>, SourceError> {
+    let connection = Connection::log_in_as_source(request).await?;
+    let expiry = query_expiry(&connection, lifetime).await?;
+    let statement = format!("ALTER ROLE {} VALID UNTIL {}", identifier(account), literal(&expiry.valid_until));
+    connection.client.batch_execute(&statement).await.map_err(|error| describe_error(&error))?;
+    Ok(expiry.unix_ms)
 }

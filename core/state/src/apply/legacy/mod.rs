@@ -10,6 +10,7 @@ use wardroom_records::audit::FORCE_NEW_CLUSTER_ACTION;
 
 use crate::command::Command;
 use crate::encoding::Feature;
+use crate::model::file_record::{FileRecordKey, FileRecordState, MemoryCopy, Readers, Reading};
 use crate::refusal::Refusal;
 use crate::store::State;
 
@@ -44,6 +45,22 @@ pub(super) fn ignores(state: &State, command: &Command) -> Result<bool, Refusal>
 }
 
 impl State {
+    /// Infers who may have the value of a file in memory, for the formats that store no proofs.
+    ///
+    /// A credential counts wherever it was delivered. Any other erased value counts if it is the last that was read.
+    pub(crate) fn inferred_memory_copy(&self, key: &FileRecordKey) -> Option<MemoryCopy> {
+        let record = self.file_records().get(key)?;
+        let copy = self.new_memory_copy(key)?;
+        let is_unread = copy.readers == Readers::Task && self.reading(key) == Some(Reading::Watched);
+        let counts = match record.state {
+            FileRecordState::Present | FileRecordState::Failed => true,
+            FileRecordState::Erased if self.has_working_credential(&key.secret, key.version) => !is_unread,
+            FileRecordState::Erased => super::version::is_last_read_of_live_task(self, key),
+            FileRecordState::Pending | FileRecordState::Unconfirmed => false,
+        };
+        counts.then_some(copy)
+    }
+
     /// Infers when the state was restored from a backup, for the formats that do not record that.
     ///
     /// The state counts as restored if it has a single manager, and that manager was added recently by

@@ -2,7 +2,7 @@
 
 use crate::apply::audit::counted;
 use crate::apply::transaction::Transaction;
-use crate::apply::{operator, suspect_machine, unconfirmed_copy};
+use crate::apply::{memory_copy, operator, suspect_machine, unconfirmed_copy};
 use crate::encoding::{Feature, OLDEST_FORMAT};
 use crate::event::ObjectKey;
 use crate::model::file_record::FileRecordState;
@@ -49,6 +49,13 @@ pub(in crate::apply) fn raise_format(transaction: &mut Transaction<'_>, new_form
     }
     if is_added(Feature::SUSPECT_MACHINES) {
         backfill_suspect_machines(transaction);
+    }
+    if is_added(Feature::MEMORY_COPIES) {
+        let keys: Vec<_> = transaction.state.file_records().keys().cloned().collect();
+        for key in keys {
+            let copy = transaction.state.inferred_memory_copy(&key);
+            memory_copy::store(transaction, &key, copy);
+        }
     }
     if is_added(Feature::ACCESS_HISTORY) {
         operator::history::begin(transaction, is_upgrade);

@@ -21,13 +21,15 @@
 //!   rendered files. `Begin` checks only the uses that can have started since the leader looked.
 //! - A step can safely be repeated. If a leader fails before `End` is recorded, the next one performs the step again.
 
-use wardroom_records::audit::Event;
+use wardroom_records::audit::{Event, Versions};
 
+use super::credential_notes;
 use crate::apply::audit::{Outcome, counted, shorten};
 use crate::apply::transaction::Transaction;
 use crate::apply::version::{self, destroy_with_file_records};
 use crate::apply::{manager_keys, revoke};
 use crate::command::{CredentialChange, Statements, StepResult};
+use crate::encoding::Feature;
 use crate::event::ObjectKey;
 use crate::model::credential::{
     Credential, CredentialKey, Identity, Kind, RetainedValue, Stage, StepFailure, Use, is_same_role,
@@ -51,12 +53,31 @@ pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &Creden
         CredentialChange::End { key, result } => end_withdrawal(transaction, key, result)?,
         CredentialChange::Retry { secret } => {
             reopen_written_off_accounts(transaction, secret);
+            reopen_accounts_enabled_again(transaction, secret);
             clear_failures(transaction, secret);
         }
         CredentialChange::WriteOff { keys, reason } => {
             for key in keys {
                 write_off(transaction, key, reason);
             }
+        }
+        CredentialChange::SetRetireAfter { secret, ms } => {
+            credential_notes::set_retire_after(transaction, secret, *ms)?;
+        }
+        CredentialChange::NoteNeeded { key } => {
+            credential_notes::edit(transaction, key, |notes| notes.is_needed = true);
+        }
+        CredentialChange::NoteServer { key, server } => {
+            credential_notes::edit(transaction, key, |notes| notes.server.clone_from(server));
+        }
+        CredentialChange::NoteUnreached { key, unreached } => {
+            credential_notes::edit(transaction, key, |notes| notes.unreached.clone_from(unreached));
+        }
+        CredentialChange::NoteCheck { secret, check, expected } => {
+            credential_notes::record_check(transaction, secret, check, *expected)?;
+        }
+        CredentialChange::NoteRetired { fingerprint } => {
+            credential_notes::remember_retired_key(transaction, fingerprint);
         }
     }
     Ok(())
@@ -95,7 +116,10 @@ fn track(
         retained_value: None,
     };
     // After a restore, earlier records may name the same account. Withdrawing those must not disable the current one.
-    if key.kind == Kind::Account && secret.current == Some(key.version) {
+    // A rollback is different, because it returns to the same password.
+    let is_rollback = transaction.state.supports(Feature::RETIRE_AFTER)
+        && secret.versions.values().any(|other| other.number < key.version && other.fingerprint == version.fingerprint);
+    if key.kind == Kind::Account && secret.current == Some(key.version) && !is_rollback {
         move_earlier_records_to_other_account(transaction, id, identity);
     }
     store(transaction, &key, Some(credential));
@@ -216,8 +240,21 @@ fn end_withdrawal(transaction: &mut Transaction<'_>, key: &CredentialKey, result
             delete_retained_value(transaction, covered_key);
             destroy_withdrawn_version(transaction, covered_key)?;
         }
+        for version in other_versions_with_value(transaction.state, key) {
+            destroy_withdrawn_version(transaction, &CredentialKey { version, ..key.clone() })?;
+        }
     }
     Ok(())
+}
+
+/// The versions that have the same value as a credential, such as those from before the secret had its retire hook.
+fn other_versions_with_value(state: &State, key: &CredentialKey) -> Vec<u32> {
+    let Some(secret) = state.secrets().get(&key.secret).filter(|_| state.supports(Feature::RETIRED_KEYS)) else {
+        return Vec::new();
+    };
+    let value_of = |version| state.fingerprint_ignoring_trim(&secret.id, version);
+    let value = secret.versions.get(&key.version).map(value_of);
+    secret.versions.values().filter(|other| Some(value_of(other)) == value).map(|other| other.number).collect()
 }
 
 /// Removes the `closed` database accounts from the `Disabled` credentials that still list them. The sessions of these
@@ -397,6 +434,22 @@ fn reopen_written_off_accounts(transaction: &mut Transaction<'_>, id: &SecretId)
     }
 }
 
+/// Repeats the withdrawal of the accounts that can log in again, as after a restore of their database.
+fn reopen_accounts_enabled_again(transaction: &mut Transaction<'_>, id: &SecretId) {
+    let Some(check) = transaction.state.database_check(id).cloned() else { return };
+    for account in &check.enabled_again {
+        let keys =
+            keys_where(transaction, id, |_, credential| credential.identity.accounts().contains(&account.as_str()));
+        let Some(newest) = keys.last() else { continue };
+        edit(transaction, newest, |credential| {
+            if !credential.works() {
+                credential.stage = Stage::Unused;
+                credential.is_revoked = true;
+            }
+        });
+    }
+}
+
 /// Stops managing the keys of a secret whose retire hook is being removed.
 ///
 /// The record of the current key is simply deleted. Old keys that the hook has not revoked are marked as `WrittenOff`,
@@ -413,17 +466,27 @@ pub(super) fn give_up_keys(transaction: &mut Transaction<'_>, id: &SecretId) {
     }
 }
 
-/// Gives up on withdrawing a credential, which may therefore keep working. Does nothing if its withdrawal is already
-/// finished.
+/// Gives up on withdrawing a credential, which may therefore keep working. If its withdrawal is already finished,
+/// gives up on the servers that it has not reached.
 ///
 /// The version no longer has to be kept for the withdrawal, so this may also destroy it.
 fn write_off(transaction: &mut Transaction<'_>, key: &CredentialKey, reason: &str) {
     let Some(credential) = transaction.state.credential(key) else { return };
+    let name = credential.secret_name.clone();
     if !credential.is_open() {
+        let unreached = transaction.state.account_notes(key).map(|notes| &notes.unreached);
+        if unreached.is_some_and(|places| !places.is_empty()) {
+            let versions = Versions::one(&name, key.version);
+            transaction.audit_event(&Event::WrittenOff {
+                versions,
+                location: "other database servers",
+                reason: &shorten(reason, 500),
+            });
+            credential_notes::edit(transaction, key, |notes| notes.unreached.clear());
+        }
         return;
     }
 
-    let name = credential.secret_name.clone();
     transaction.audit_event(&Event::GivenUp { secret: &name, version: key.version, reason: &shorten(reason, 500) });
     delete_retained_value(transaction, key);
     let now_ms = transaction.now_ms;
@@ -563,6 +626,7 @@ fn edit(transaction: &mut Transaction<'_>, key: &CredentialKey, change: impl FnO
 fn store(transaction: &mut Transaction<'_>, key: &CredentialKey, credential: Option<Credential>) {
     if transaction.state.secrets().contains_key(&key.secret) {
         transaction.set_map_entry(CREDENTIALS, |state| &mut state.secrets.credentials, key, credential);
+        credential_notes::forget_if_untracked(transaction, key);
         transaction.emit_change(ObjectKey::Secret(key.secret.clone()));
     } else {
         store_for_removed_secret(transaction, key, credential);
@@ -577,6 +641,7 @@ fn store_for_removed_secret(transaction: &mut Transaction<'_>, key: &CredentialK
         _ => None,
     };
     transaction.set_map_entry(CREDENTIALS, |state| &mut state.secrets.credentials, key, open_credential);
+    credential_notes::forget_if_untracked(transaction, key);
 
     let id = &key.secret;
     let removed_at_ms =

@@ -5,6 +5,7 @@
 //! outlive the secret, so that its files are still erased and its database accounts are still disabled.
 
 pub(super) mod credential;
+mod credential_notes;
 pub(super) mod retire;
 
 use std::collections::BTreeSet;
@@ -103,6 +104,7 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result
     remove_rotations(transaction, id);
     let pending_count = order_erasure_of_all_files(transaction, id, &name);
     forget_expiries_and_same_value_notes(transaction, id);
+    credential_notes::forget_secret(transaction, id);
     transaction.set_map_entry(ROTATE_HOURS, |state| &mut state.secrets.rotate_hours, id, None);
 
     credential::list_both_accounts_for_withdrawal(transaction, id);
@@ -258,8 +260,7 @@ fn describe_update(state: &State, secret: &Secret, new: &UpdateSecret) -> Change
     changes
 }
 
-/// Changes how long a secret keeps old versions, and the schedule that creates new ones. If the secret stops getting
-/// its values from a database role, wardroom forgets the accounts in use, and will not disable them.
+/// Changes how long a secret keeps old versions, and the schedule that creates new ones.
 pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRetention) -> Result<(), Refusal> {
     let secret = transaction.state.require(&new.secret)?;
     check_unchanged(secret.version_index, new.expected)?;
@@ -285,7 +286,7 @@ pub(super) fn update_retention(transaction: &mut Transaction<'_>, new: &UpdateRe
     }
 
     let new_schedule = new_schedule.cloned();
-    if is_role_changed {
+    if is_role_changed && !transaction.state.supports(Feature::DATABASE_CHECKS) {
         forget_accounts_in_use(transaction, &new.secret);
     }
     transaction.edit(&new.secret, |secret| {
@@ -309,8 +310,8 @@ fn follow_same_role(old: Option<&Schedule>, new: Option<&Schedule>) -> bool {
     }
 }
 
-/// Stops tracking the database accounts that are in use, so that wardroom will not disable them. Call it when the
-/// secret stops getting its values from their database role.
+/// Stops tracking the database accounts that are in use, so that wardroom will not disable them. Earlier formats do
+/// this when the secret stops getting its values from their database role.
 ///
 /// These are the accounts of the current version, and of the version that a running rotation may roll back to.
 fn forget_accounts_in_use(transaction: &mut Transaction<'_>, id: &SecretId) {

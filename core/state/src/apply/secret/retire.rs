@@ -66,9 +66,7 @@ impl State {
     /// The retire hook needs the version's value, and the version's file records show which programs still use the
     /// credential.
     pub(in crate::apply) fn awaits_withdrawal(&self, id: &SecretId, number: u32) -> bool {
-        self.credential_of(id, number, Kind::Account).is_some_and(Credential::works)
-            || self.credential_of(id, number, Kind::Key).is_some_and(Credential::works)
-            || self.unretired_versions(id).contains(&number)
+        self.has_working_credential(id, number) || self.unretired_versions(id).contains(&number)
     }
 
     /// Refuses the value with this fingerprint if wardroom has invalidated it in the system that issued it, or is doing

@@ -116,6 +116,9 @@ fn count_copy_without_record(transaction: &mut Transaction<'_>, copy_key: &FileR
 /// accept that.
 pub(super) fn close(transaction: &mut Transaction<'_>, keys: &[FileRecordKey], closure: &Closure) {
     for key in keys {
+        if let Closure::WrittenOff { reason } = closure {
+            super::memory_copy::write_off(transaction, key, reason);
+        }
         let Some(copy) = transaction.state.unconfirmed_copy(key) else { continue };
         let secret = copy.secret_name.clone();
         let versions = Versions::one(&secret, key.version);

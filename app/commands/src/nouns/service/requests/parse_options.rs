@@ -423,12 +423,10 @@ pub fn set_reload_hook(hook: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), R
     let how = if let Some(path) = &hook.reload_pidfile {
         let signal = normalize_signal(hook.reload_signal.as_deref().unwrap_or("SIGHUP"));
         reload::How::Pidfile(v1::PidfileSignal { path: path.clone(), signal })
-    } else if let Some(unit) = &hook.reload_unit {
-        reload::How::Unit(unit.clone())
-    } else if let Some(unit) = &hook.restart_unit {
-        reload::How::restart_unit(unit).ok_or_else(|| {
-            Report::usage("invalid --restart-unit: not a valid unit name").hint("use a name such as app.service")
-        })?
+    } else if !hook.reload_unit.is_empty() {
+        reload::How::reload_units(&hook.reload_unit).ok_or_else(|| invalid_unit("--reload-unit"))?
+    } else if !hook.restart_unit.is_empty() {
+        reload::How::restart_units(&hook.restart_unit).ok_or_else(|| invalid_unit("--restart-unit"))?
     } else if let Some(text) = &hook.reload_cmd {
         let words = split_arguments("--reload-cmd", text)?;
         if words.is_empty() {
@@ -451,3 +449,8 @@ pub fn set_reload_hook(hook: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), R
 #[cfg(test)]
 #[path = "parse_options_tests.rs"]
 mod tests;
+
+fn invalid_unit(option: &str) -> Report {
+    Report::usage(format!("invalid {option}: not a valid unit name"))
+        .hint("use a name such as app.service, and repeat the option for each unit")
+}

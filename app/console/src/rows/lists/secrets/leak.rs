@@ -8,6 +8,7 @@ use wardroom_api::v1::{AuditRecord, Secret};
 use wardroom_commands::advice::quoted;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use wardroom_view::access::history::Reader;
+use wardroom_view::evidence::Evidence;
 use wardroom_view::exposure::{Exposure, Goal, Holder, LeakedVersion, MAX_NAMED_MACHINES, Step, remains};
 use wardroom_view::{backups, copies, format, service_status, time};
 
@@ -310,7 +311,7 @@ pub struct StepRow<'a> {
 
 impl<'a> From<&'a Step> for StepRow<'a> {
     fn from(step: &'a Step) -> Self {
-        let title = step.goal.title(step.is_done).to_owned();
+        let title = step.goal.title(step.is_done()).to_owned();
         let text = step.summary.as_ref().unwrap_or(&step.detail).clone();
         Self { key: step.goal.text(), title, text, step: Some(step), remainder: None }
     }
@@ -326,7 +327,7 @@ impl From<FollowUp> for StepRow<'_> {
 
 impl StepRow<'_> {
     pub fn is_done(&self) -> bool {
-        self.step.is_some_and(|step| step.is_done)
+        self.step.is_some_and(Step::is_done)
     }
 
     /// Returns the symbol for the state of this step in closing a leak. An unfinished step gets a warning if the
@@ -334,10 +335,12 @@ impl StepRow<'_> {
     fn symbol(&self) -> Text {
         // A row without a step is a follow-up job, which is always open and has a command.
         let Some(step) = self.step else { return warning(symbol::WARNING) };
-        if step.is_done {
+        if step.is_done() {
             good(symbol::GOOD)
         } else if step.has_failed {
             bad(symbol::BAD)
+        } else if step.evidence == Evidence::Unknown {
+            warning("?")
         } else if step.command.is_empty() {
             dim(symbol::WAITING)
         } else {
@@ -365,7 +368,7 @@ pub fn step_rows(model: &Model) -> Vec<StepRow<'_>> {
     let mut steps: Vec<&Step> = exposure.steps.iter().collect();
     if shows_revocation_result(model) {
         // After a revocation, hide the steps "replace the value" and "deliver the new value" once they are done.
-        steps.retain(|step| !step.is_done || !matches!(step.goal, Goal::Replaced | Goal::Delivered));
+        steps.retain(|step| !step.is_done() || !matches!(step.goal, Goal::Replaced | Goal::Delivered));
         // Without a current version, there is nothing to deliver.
         if leaked_secret(model).is_none_or(|secret| secret.current == 0) {
             steps.retain(|step| step.goal != Goal::Delivered);
@@ -508,7 +511,7 @@ pub fn sql_statement(model: &Model) -> Option<String> {
 /// Explains the selected step in closing a leak: whether it is done, and how to carry it out.
 fn step_details(model: &Model, _: &Selection<'_>) -> Option<Details> {
     let row = selected_step(model)?;
-    let state = if row.is_done() { "done" } else { "open" };
+    let state = row.step.map_or("open", Step::state);
     let explanation = match row.step {
         Some(step) => &step.detail,
         None => &row.text,

@@ -1,0 +1,218 @@
+//! Decides who may have a value in memory after a read, and when it is proved that they no longer do.
+//!
+//! There are two proofs: everything that could have inherited the value has ended, or the very process that opened the
+//! old file has opened a newer one, and still runs. The second does not cover the processes that started in between.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt;
+
+use serde::{Deserialize, Serialize};
+
+use super::processes::{EVENT_DELAY, PARENTS_MAX, ProcFs, Process, ProcessStat, ProcessTable, Ticks};
+use super::units::{Unit, environment_files};
+use super::watched_files::FileId;
+
+/// For how long after its first process a unit counts as starting.
+const UNIT_START: Ticks = 200;
+
+/// Everything that could have inherited a value from its reader.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum Scope {
+    /// The task with this id. The managers see its end themselves.
+    Task(String),
+    /// A `wardroom run`, or a process that is only suspected of having the value.
+    Process(Process),
+    Unit(Unit),
+    /// Anything on this machine, until it reboots.
+    Machine,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Holder {
+    pub(super) scope: Scope,
+    /// The process that has opened the file, if it is known and may be running.
+    pub(super) reader: Option<Process>,
+    /// When that process has opened a newer file.
+    pub(super) reread_at: Option<Ticks>,
+}
+
+impl From<Scope> for Holder {
+    fn from(scope: Scope) -> Self {
+        Self { scope, reader: None, reread_at: None }
+    }
+}
+
+impl Holder {
+    /// Drops a reader that has exited. Only the end of its scope is a proof then.
+    pub(super) fn without_exited_reader(self) -> Self {
+        if self.reader.is_some_and(Process::is_running) { self } else { self.scope.into() }
+    }
+
+    /// Whether it is proved that the value of a file, which was written at `written_at`, is gone from here.
+    pub(super) fn is_released(&self, written_at: Ticks, processes: &ProcFs) -> bool {
+        match (self.reader, self.reread_at, &self.scope) {
+            (Some(reader), Some(reread_at), _) => {
+                let all = processes.all();
+                // We see each read a little late, so a process that started just before may have the new value.
+                let in_between = written_at.max(reader.started)..reread_at.saturating_sub(EVENT_DELAY);
+                let mut others =
+                    all.iter().filter(|(pid, stat)| **pid != reader.pid && in_between.contains(&stat.started));
+                !others.any(|(pid, _)| self.may_have_inherited(*pid, reader, &all, processes))
+            }
+            (None, _, Scope::Process(process)) => !process.is_running(),
+            (None, _, Scope::Unit(unit)) => unit.has_ended(),
+            (Some(_), None, _) | (None, _, Scope::Task(_) | Scope::Machine) => false,
+        }
+    }
+
+    /// Whether the process descends from `reader`, or is an orphan in the same scope and so may have done.
+    fn may_have_inherited(
+        &self,
+        pid: u32,
+        reader: Process,
+        all: &BTreeMap<u32, ProcessStat>,
+        processes: &ProcFs,
+    ) -> bool {
+        if lineage(pid, all).any(|ancestor| ancestor == reader.pid) {
+            return true;
+        }
+        let is_in_scope = |pid| match &self.scope {
+            Scope::Task(task) => processes.sees_files_of(pid, task),
+            Scope::Unit(unit) => Unit::of_process(pid).as_ref() == Some(unit),
+            Scope::Process(_) | Scope::Machine => false,
+        };
+        is_in_scope(pid)
+            && all.get(&pid).is_some_and(|stat| !is_in_scope(stat.parent))
+            && !lineage(reader.pid, all).any(|ancestor| ancestor == pid)
+    }
+
+    /// Whether the end of a process or a unit can release this holder, or change its name.
+    pub(super) fn needs_polling(&self) -> bool {
+        match self.scope {
+            Scope::Process(_) | Scope::Unit(_) => true,
+            Scope::Task(_) => self.reread_at.is_some(),
+            Scope::Machine => self.reader.is_some(),
+        }
+    }
+
+    pub(super) fn name(&self) -> String {
+        match (&self.scope, self.reader) {
+            (Scope::Unit(unit), _) => unit.name(),
+            (&Scope::Process(process), _) | (_, Some(process)) => {
+                format!("process {} ({})", process.pid, process.command())
+            }
+            _ => "an unidentified program".to_owned(),
+        }
+    }
+}
+
+/// A process and its ancestors.
+fn lineage(pid: u32, all: &BTreeMap<u32, ProcessStat>) -> impl Iterator<Item = u32> {
+    std::iter::successors(Some(pid), |pid| Some(all.get(pid)?.parent)).take(PARENTS_MAX)
+}
+
+/// What could be found out at once about a process that has opened a file.
+#[derive(Default)]
+pub(super) struct Sighting {
+    pub(super) process: Option<Process>,
+    pub(super) unit: Option<Unit>,
+    /// The id of the mount through which it has opened the file.
+    pub(super) mount: Option<u64>,
+    pub(super) at: Ticks,
+}
+
+impl Sighting {
+    /// Who may have the value of a file of `service` after this read on the host.
+    pub(super) fn holders_on_host(&self, file: FileId, service: &str, restarted_units: &[String]) -> Vec<Holder> {
+        let units = match (self.process, &self.unit) {
+            // systemd reads on behalf of a unit, so its next read proves nothing.
+            (Some(process), _) if process.command() == "systemd" => {
+                self.units_with_environment_file(file, service).filter(|_| process.pid == 1)
+            }
+            (None, None) if matches!(file, FileId::Inode { .. }) => {
+                self.units_with_mount().or_else(|| self.starting_units(restarted_units))
+            }
+            (reader, unit) => {
+                return vec![Holder {
+                    scope: unit.clone().map_or(Scope::Machine, Scope::Unit),
+                    reader,
+                    reread_at: None,
+                }];
+            }
+        };
+        match units {
+            Some(units) => units.into_iter().map(|unit| Scope::Unit(unit).into()).collect(),
+            None => vec![Scope::Machine.into()],
+        }
+    }
+
+    /// The running units for which systemd may have read the file. Returns `None` if no unit explains the read.
+    fn units_with_environment_file(&self, file: FileId, service: &str) -> Option<BTreeSet<Unit>> {
+        let mut found: Option<BTreeSet<Unit>> = None;
+        for (path, unit) in environment_files() {
+            if path.metadata().is_ok_and(|now| file == FileId::Inode { device: now.dev(), inode: now.ino() }) {
+                found.get_or_insert_default().extend(unit);
+            } else if path.ancestors().any(|directory| directory.ends_with(format!("files/{service}"))) {
+                // The file may have been replaced since. A unit that has started after the read has the new one.
+                let starts = unit_start_times();
+                let is_older = |unit: &Unit| starts.get(unit).is_some_and(|at| *at <= self.at + EVENT_DELAY);
+                found.get_or_insert_default().extend(unit.filter(is_older));
+            }
+        }
+        found
+    }
+
+    /// Finds the container or unit of a reader that has exited, by a mount that only its processes have.
+    fn units_with_mount(&self) -> Option<BTreeSet<Unit>> {
+        let line_start = format!("{} ", self.mount?);
+        let has_mount = |pid: &u32| {
+            let mounts = std::fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
+            mounts.lines().any(|line| line.starts_with(&line_start))
+        };
+        if has_mount(&1) {
+            return None;
+        }
+        let all = ProcFs::default().all();
+        let units: BTreeSet<Unit> =
+            all.keys().copied().filter(has_mount).map(Unit::of_process).collect::<Option<_>>()?;
+        (!units.is_empty()).then_some(units)
+    }
+
+    /// Attributes a reader that has exited to all units that were starting, if one of `restarted_units` is among them.
+    /// `LoadCredential=` and start scripts read files in processes that live for less than a millisecond.
+    fn starting_units(&self, restarted_units: &[String]) -> Option<BTreeSet<Unit>> {
+        if restarted_units.is_empty() {
+            return None;
+        }
+        let mut starts = unit_start_times();
+        starts.retain(|_, at| (self.at.saturating_sub(UNIT_START)..=self.at + EVENT_DELAY).contains(at));
+        let is_restarted =
+            |name: String| restarted_units.iter().any(|unit| name == *unit || name == format!("{unit}.service"));
+        starts.keys().map(Unit::name).any(is_restarted).then(|| starts.into_keys().collect())
+    }
+}
+
+/// When the oldest process of each unit has started.
+fn unit_start_times() -> BTreeMap<Unit, Ticks> {
+    let mut starts = BTreeMap::new();
+    for (pid, stat) in ProcFs::default().all().iter() {
+        if let Some(unit) = Unit::of_process(*pid) {
+            let start = starts.entry(unit).or_insert(stat.started);
+            *start = stat.started.min(*start);
+        }
+    }
+    starts
+}
+
+/// The programs that have started since `since`, and so may have read a file while no worker was watching.
+pub(super) fn started_since(since: Ticks) -> Vec<Holder> {
+    let all = ProcFs::default().all();
+    let own_lineage: Vec<u32> = lineage(std::process::id(), &all).collect();
+    let recent = all.iter().filter(|(pid, stat)| stat.started >= since && !own_lineage.contains(pid));
+    recent
+        .filter(|(pid, _)| !lineage(**pid, &all).any(|ancestor| ancestor == std::process::id()))
+        .map(|(&pid, stat)| Process { pid, started: stat.started })
+        .filter(|process| !process.is_kernel_thread())
+        .map(|process| Scope::Process(process).into())
+        .collect()
+}

@@ -1,0 +1,412 @@
+//! Proves to the managers that no program has the value of an erased file any more. Without that proof, they do not
+//! withdraw a credential or call a leak closed.
+//!
+//! A thread keeps the [`Holder`]s of each file. Programs of the host outlive tasks and workers, so their entries are
+//! saved in the state directory. Losing an entry is safe, because it only means that no proof is ever sent.
+//!
+//! # Assumptions
+//!
+//! - A program passes a value only to processes of its own task, unit or container.
+//! - A process that reads a file while the worker is down has started in that time, or has read the file before.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::io::Write;
+use std::os::unix::fs::OpenOptionsExt;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::{Duration, Instant};
+
+use serde::{Deserialize, Serialize};
+use tokio::sync::oneshot;
+use wardroom_api::v1::MemoryReceipt;
+
+use super::Opener;
+use super::holders::{Holder, Scope, Sighting, started_since};
+use super::processes::{ProcFs, Process, ProcessTable, Ticks, boot_id};
+use super::watched_files::FileId;
+use crate::ids::ReceiptKey;
+
+/// While an erased value has holders that may end, they are checked with a pause that grows between these limits.
+const POLL_MIN: Duration = Duration::from_millis(50);
+const POLL_MAX: Duration = Duration::from_secs(2);
+/// How many proofs the next run of the worker repeats, in case they have not reached the managers.
+const PROOFS_KEPT: usize = 256;
+/// How many files are tracked for one path. The oldest of any more stays without a proof.
+const FILES_PER_PATH_MAX: usize = 100;
+const NAMED_PROGRAMS_MAX: usize = 5;
+
+pub(crate) type MemoryCallback = Arc<dyn Fn(MemoryReceipt) + Send + Sync>;
+
+/// Who reads the files of a task.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Audience {
+    #[default]
+    Task,
+    /// The program of the `wardroom run` with this process id and start time.
+    Run(u32, u64),
+    Host {
+        service: String,
+        restarted_units: Vec<String>,
+    },
+}
+
+/// Since when the reads of a file are seen.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Watch {
+    FromTheStart(FileId),
+    SinceAdoption(FileId),
+    Never,
+}
+
+pub(super) enum Message {
+    Written {
+        keys: Vec<ReceiptKey>,
+        audience: Audience,
+        watch: Watch,
+        at: Ticks,
+        order: Instant,
+    },
+    Opened(FileId, Opener, Sighting),
+    Erased(ReceiptKey, Instant),
+    /// `wardroom run` has restarted the program of this task with the newest files.
+    Restarted(String, Instant),
+    TaskEnded(String),
+    LostEvents,
+    /// The worker is stopping. The sender is dropped once everything is reported and saved.
+    Flush(oneshot::Sender<()>),
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+struct Entry {
+    key: ReceiptKey,
+    audience: Audience,
+    written_at: Ticks,
+    holders: BTreeSet<Holder>,
+    is_erased: bool,
+    /// When this run of the worker last wrote the file. The news of an earlier erasure may arrive after that.
+    #[serde(skip)]
+    order: Option<Instant>,
+    #[serde(skip)]
+    reported: Option<MemoryReceipt>,
+}
+
+/// Where programs find a file and its successors: a service or a task, and a target.
+type Place = (String, String);
+
+impl Entry {
+    fn place(&self) -> Place {
+        let owner = if let Audience::Host { service, .. } = &self.audience { service } else { &self.key.task };
+        (owner.clone(), self.key.target.clone())
+    }
+
+    /// Who may have the value after a read by an unknown process.
+    fn widest_scope(&self) -> Scope {
+        match self.audience {
+            Audience::Task => Scope::Task(self.key.task.clone()),
+            Audience::Run(pid, started) => Scope::Process(Process { pid, started }),
+            Audience::Host { .. } => Scope::Machine,
+        }
+    }
+
+    fn holders_after_read(&self, file: FileId, opener: Opener, sighting: &Sighting, processes: &ProcFs) -> Vec<Holder> {
+        match (&self.audience, opener) {
+            (Audience::Host { service, restarted_units }, _) => {
+                sighting.holders_on_host(file, service, restarted_units)
+            }
+            // A health check or an `exec` passes nothing to the task's program, but may itself run for long.
+            (_, Opener::Other) => {
+                let in_task = sighting.process.filter(|process| processes.sees_files_of(process.pid, &self.key.task));
+                in_task.map(|process| Scope::Process(process).into()).into_iter().collect()
+            }
+            _ => vec![Holder { scope: self.widest_scope(), reader: sighting.process, reread_at: None }],
+        }
+    }
+
+    fn drop_released_holders(&mut self, processes: &ProcFs) {
+        self.holders = std::mem::take(&mut self.holders).into_iter().map(Holder::without_exited_reader).collect();
+        self.holders.retain(|holder| !holder.is_released(self.written_at, processes));
+    }
+
+    fn is_released(&self) -> bool {
+        self.is_erased && self.holders.is_empty()
+    }
+
+    /// Tells the managers about a change. They assume by themselves that a task has the values of its files.
+    fn report(&mut self, callback: &MemoryCallback) {
+        let outlives_task = self.audience != Audience::Task;
+        let names: BTreeSet<String> =
+            self.holders.iter().filter(|_| self.is_erased && outlives_task).map(Holder::name).collect();
+        let programs = names.into_iter().take(NAMED_PROGRAMS_MAX).collect();
+        let receipt =
+            MemoryReceipt { released: self.is_released(), outlives_task, programs, ..self.key.memory_receipt() };
+        if (outlives_task || self.is_erased) && self.reported.as_ref() != Some(&receipt) {
+            self.reported = Some(receipt.clone());
+            callback(receipt);
+        }
+    }
+}
+
+/// What the next run of the worker needs. It contains no secret value.
+#[derive(Default, Serialize, Deserialize)]
+struct Saved {
+    boot_id: Option<String>,
+    /// Reads after this time may be missing.
+    at: Ticks,
+    entries: Vec<Entry>,
+    proofs: VecDeque<ReceiptKey>,
+}
+
+pub(super) struct Memory {
+    /// The files of each place, the most recently written one last.
+    entries: BTreeMap<Place, Vec<Entry>>,
+    places: BTreeMap<ReceiptKey, Place>,
+    files: HashMap<FileId, Vec<ReceiptKey>>,
+    /// The places whose holders have changed, or may end.
+    to_check: BTreeSet<Place>,
+    /// The entries that the previous run has saved, until it is known which of their files are adopted.
+    previous_run: Saved,
+    proofs: VecDeque<ReceiptKey>,
+    path: Option<PathBuf>,
+    is_saved: bool,
+    callback: MemoryCallback,
+}
+
+impl Memory {
+    /// Continues from what an earlier run has saved at `path`. The files count as erased until they are adopted.
+    pub(super) fn load(path: Option<PathBuf>, callback: MemoryCallback) -> Self {
+        let saved = path.as_ref().and_then(|path| serde_json::from_slice::<Saved>(&std::fs::read(path).ok()?).ok());
+        let previous_run = saved.filter(|saved| saved.boot_id == boot_id()).unwrap_or_default();
+        for key in &previous_run.proofs {
+            callback(MemoryReceipt { released: true, ..key.memory_receipt() });
+        }
+        let mut memory = Self {
+            entries: BTreeMap::new(),
+            places: BTreeMap::new(),
+            files: HashMap::new(),
+            to_check: BTreeSet::new(),
+            proofs: previous_run.proofs.clone(),
+            previous_run,
+            path,
+            is_saved: true,
+            callback,
+        };
+        for mut entry in memory.previous_run.entries.clone() {
+            if !entry.is_erased {
+                entry.holders.extend(memory.unseen_readers(&entry));
+            }
+            memory.insert(Entry { is_erased: true, ..entry });
+        }
+        memory.check();
+        memory
+    }
+
+    /// Who may have read a file while no worker was watching it.
+    fn unseen_readers(&self, entry: &Entry) -> Vec<Holder> {
+        let Saved { entries, at, .. } = &self.previous_run;
+        if entry.widest_scope() != Scope::Machine || !entries.iter().any(|saved| saved.key == entry.key) {
+            return vec![entry.widest_scope().into()];
+        }
+        let known = entries.iter().filter(|saved| saved.place() == entry.place()).flat_map(|saved| &saved.holders);
+        let known = known.filter(|holder| **holder != Scope::Machine.into());
+        known.map(|holder| Holder { reread_at: None, ..holder.clone() }).chain(started_since(*at)).collect()
+    }
+
+    /// Handles messages until all senders are gone.
+    pub(super) fn run(mut self, messages: &Receiver<Message>) {
+        let mut pause = POLL_MIN;
+        let mut checked_at = Instant::now();
+        loop {
+            let timeout =
+                if self.to_check.is_empty() { Duration::MAX } else { pause.saturating_sub(checked_at.elapsed()) };
+            match messages.recv_timeout(timeout) {
+                Ok(message) => {
+                    self.handle(message);
+                    pause = POLL_MIN;
+                }
+                Err(RecvTimeoutError::Timeout) => {}
+                Err(RecvTimeoutError::Disconnected) => return,
+            }
+            if checked_at.elapsed() >= pause {
+                self.check();
+                checked_at = Instant::now();
+                pause = (pause * 2).min(POLL_MAX);
+            }
+        }
+    }
+
+    fn handle(&mut self, message: Message) {
+        match message {
+            Message::Written { keys, audience, watch, at, order } => {
+                for key in &keys {
+                    let mut entry = Entry {
+                        key: key.clone(),
+                        audience: audience.clone(),
+                        written_at: at,
+                        holders: BTreeSet::new(),
+                        is_erased: false,
+                        order: Some(order),
+                        reported: None,
+                    };
+                    match watch {
+                        Watch::FromTheStart(_) => {}
+                        Watch::SinceAdoption(_) => entry.holders.extend(self.unseen_readers(&entry)),
+                        Watch::Never => entry.holders = [entry.widest_scope().into()].into(),
+                    }
+                    entry.report(&self.callback);
+                    self.insert(entry);
+                }
+                if let Watch::FromTheStart(id) | Watch::SinceAdoption(id) = watch {
+                    self.files.insert(id, keys);
+                }
+            }
+            Message::Opened(file, opener, sighting) => self.record_read(file, opener, &sighting),
+            Message::Erased(key, order) => {
+                let callback = Arc::clone(&self.callback);
+                self.edit(&key, |entry| {
+                    entry.is_erased |= entry.order <= Some(order);
+                    entry.drop_released_holders(&ProcFs::default());
+                    entry.report(&callback);
+                });
+            }
+            Message::Restarted(task, order) => {
+                for key in self.keys_of(&task) {
+                    let at_place = self.places.get(&key).and_then(|place| self.entries.get(place));
+                    let newest = at_place.and_then(|entries| entries.iter().rfind(|entry| entry.order <= Some(order)));
+                    let newest_order = newest.and_then(|entry| entry.order);
+                    self.edit(&key, |entry| {
+                        if entry.order < newest_order {
+                            entry.holders.clear();
+                        }
+                    });
+                }
+            }
+            Message::TaskEnded(task) => {
+                for key in self.keys_of(&task) {
+                    let Some(place) = self.places.get(&key).cloned() else { continue };
+                    self.remove_where(&place, |entry| entry.audience == Audience::Task && entry.is_erased);
+                }
+            }
+            Message::LostEvents => {
+                for entry in self.entries.values_mut().flatten().filter(|entry| !entry.is_erased) {
+                    entry.holders.insert(entry.widest_scope().into());
+                }
+                self.save();
+            }
+            Message::Flush(_done) => {
+                // The time of the save tells the next run since when nobody has watched.
+                self.is_saved &= self.entries.values().flatten().all(|entry| entry.audience == Audience::Task);
+                self.check();
+            }
+        }
+    }
+
+    fn keys_of(&self, task: &str) -> Vec<ReceiptKey> {
+        let first = ReceiptKey { task: task.to_owned(), ..ReceiptKey::default() };
+        self.places.range(first..).map(|(key, _)| key.clone()).take_while(|key| key.task == task).collect()
+    }
+
+    /// Makes `entry` the newest file of its place. If the same version was there before, its holders are kept.
+    fn insert(&mut self, mut entry: Entry) {
+        let place = entry.place();
+        self.is_saved &= entry.audience == Audience::Task;
+        self.proofs.retain(|key| *key != entry.key);
+        self.places.insert(entry.key.clone(), place.clone());
+        let entries = self.entries.entry(place.clone()).or_default();
+        if let Some(position) = entries.iter().position(|earlier| earlier.key == entry.key) {
+            let earlier = entries.remove(position);
+            entry.written_at = earlier.written_at;
+            entry.holders.extend(earlier.holders);
+        }
+        entries.push(entry);
+        if entries.len() > FILES_PER_PATH_MAX {
+            self.places.remove(&entries.remove(0).key);
+        }
+        self.to_check.insert(place);
+    }
+
+    fn edit(&mut self, key: &ReceiptKey, change: impl FnOnce(&mut Entry)) {
+        let Some(place) = self.places.get(key) else { return };
+        if let Some(entry) = self.entries.get_mut(place).into_iter().flatten().find(|entry| entry.key == *key) {
+            change(entry);
+            self.is_saved &= entry.audience == Audience::Task;
+            self.to_check.insert(place.clone());
+        }
+    }
+
+    fn remove_where(&mut self, place: &Place, is_obsolete: impl Fn(&Entry) -> bool) {
+        let Some(entries) = self.entries.get_mut(place) else { return };
+        for entry in entries.extract_if(.., |entry| is_obsolete(entry)) {
+            self.places.remove(&entry.key);
+        }
+        if entries.is_empty() {
+            self.entries.remove(place);
+        }
+        if self.files.len() > 2 * self.places.len() {
+            self.files.retain(|_, keys| keys.iter().any(|key| self.places.contains_key(key)));
+        }
+    }
+
+    fn record_read(&mut self, file: FileId, opener: Opener, sighting: &Sighting) {
+        let mut holders = None;
+        for key in self.files.get(&file).into_iter().flatten() {
+            let Some(place) = self.places.get(key) else { continue };
+            let Some(entries) = self.entries.get_mut(place) else { continue };
+            let Some(position) = entries.iter().position(|entry| entry.key == *key) else { continue };
+            let (earlier, [entry, ..]) = entries.split_at_mut(position) else { continue };
+            for holder in
+                holders.get_or_insert_with(|| entry.holders_after_read(file, opener, sighting, &ProcFs::default()))
+            {
+                // A script that runs `cat` in a loop must not cause a write each time.
+                let is_covered = entry.holders.contains(&holder.scope.clone().into());
+                let mut has_changed = entry.holders.insert(holder.clone());
+                self.is_saved &= entry.audience == Audience::Task || is_covered || !has_changed;
+                for old in earlier.iter_mut().filter(|_| holder.reader.is_some()) {
+                    if old.holders.remove(holder) {
+                        has_changed = old.holders.insert(Holder { reread_at: Some(sighting.at), ..holder.clone() });
+                    }
+                }
+                if has_changed {
+                    self.to_check.insert(place.clone());
+                }
+            }
+        }
+    }
+
+    /// Looks for proofs, and reports and saves what has changed.
+    fn check(&mut self) {
+        let processes = ProcFs::default();
+        for place in std::mem::take(&mut self.to_check) {
+            for entry in self.entries.get_mut(&place).into_iter().flatten() {
+                entry.drop_released_holders(&processes);
+                entry.report(&self.callback);
+                if entry.is_released() && entry.audience != Audience::Task {
+                    self.proofs.push_front(entry.key.clone());
+                    self.proofs.truncate(PROOFS_KEPT);
+                    self.is_saved = false;
+                } else if entry.is_erased && entry.holders.iter().any(Holder::needs_polling) {
+                    self.to_check.insert(place.clone());
+                }
+            }
+            self.remove_where(&place, Entry::is_released);
+        }
+        if !self.is_saved {
+            self.save();
+        }
+    }
+
+    fn save(&mut self) {
+        self.is_saved = true;
+        let Some(path) = &self.path else { return };
+        let entries =
+            self.entries.values().flatten().filter(|entry| entry.audience != Audience::Task).cloned().collect();
+        let saved = Saved { boot_id: boot_id(), at: ProcFs::default().now(), entries, proofs: self.proofs.clone() };
+        let json = serde_json::to_vec(&saved).unwrap_or_default();
+        // It is of no use after a reboot, so it need not be synced. A torn file is ignored.
+        let file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+        if let Err(error) = file.and_then(|mut file| file.write_all(&json)) {
+            tracing::warn!(%error, "after a restart, this worker will not know who has read its files");
+            let _ = std::fs::remove_file(path);
+        }
+    }
+}

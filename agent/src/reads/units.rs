@@ -1,0 +1,83 @@
+//! Finds the systemd unit or the container of a process, and tells when that has ended.
+//!
+//! Both have a cgroup, which their processes inherit. The kernel lets a cgroup be removed only once it is empty, and a
+//! restart creates a new one. So its removal proves that everything that could have inherited a value has ended.
+
+use std::io::ErrorKind;
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
+use std::sync::LazyLock;
+
+use serde::{Deserialize, Serialize};
+
+/// One run of a unit or a container.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) struct Unit {
+    directory: PathBuf,
+    inode: u64,
+}
+
+/// Where the hierarchy of cgroups that systemd uses is mounted, and how `/proc/PID/cgroup` introduces it.
+static HIERARCHY: LazyLock<(&str, &str)> = LazyLock::new(|| {
+    let older = [("/sys/fs/cgroup/systemd", ":name=systemd:"), ("/sys/fs/cgroup/unified", "0::")];
+    older.into_iter().find(|(mount, _)| Path::new(mount).is_dir()).unwrap_or(("/sys/fs/cgroup", "0::"))
+});
+static OWN_CGROUP: LazyLock<Option<PathBuf>> = LazyLock::new(|| cgroup_of(std::process::id()));
+
+fn cgroup_of(pid: u32) -> Option<PathBuf> {
+    let text = std::fs::read_to_string(format!("/proc/{pid}/cgroup")).ok()?;
+    text.lines().find_map(|line| line.split_once(HIERARCHY.1)).map(|(_, path)| path.into())
+}
+
+impl Unit {
+    pub(super) fn of_process(pid: u32) -> Option<Self> {
+        Self::of_cgroup(&cgroup_of(pid)?)
+    }
+
+    /// Returns `None` for a cgroup that contains this worker. A reload hook runs there, and may pass a value anywhere.
+    fn of_cgroup(cgroup: &Path) -> Option<Self> {
+        // A unit may have cgroups of its own, between which its processes move.
+        let mut ancestors = cgroup.ancestors();
+        let unit = ancestors.find(|path| path.extension().is_some_and(|kind| kind == "service" || kind == "scope"));
+        let cgroup = unit.unwrap_or(cgroup);
+        if OWN_CGROUP.as_ref()?.starts_with(cgroup) {
+            return None;
+        }
+        let directory = Path::new(HIERARCHY.0).join(cgroup.strip_prefix("/").ok()?);
+        Some(Self { inode: directory.metadata().ok()?.ino(), directory })
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        match self.directory.metadata() {
+            Ok(metadata) => metadata.ino() != self.inode,
+            Err(error) => error.kind() == ErrorKind::NotFound,
+        }
+    }
+
+    /// A name such as `app.service` or `container 4f2a09c1d7e3`.
+    pub(super) fn name(&self) -> String {
+        let name = self.directory.file_name().unwrap_or_default().to_string_lossy();
+        let is_container_id = |part: &&str| part.len() == 64 && part.bytes().all(|byte| byte.is_ascii_hexdigit());
+        match name.split(['-', '.']).find(is_container_id) {
+            Some(id) => format!("container {}", &id[..12]),
+            None => name.into_owned(),
+        }
+    }
+}
+
+/// Asks systemd for the path in each `EnvironmentFile=`, with its unit if that is running.
+pub(super) fn environment_files() -> Vec<(PathBuf, Option<Unit>)> {
+    let mut show = Command::new("systemctl");
+    show.args(["show", "--all", "--property=ControlGroup,EnvironmentFiles", "*.service"]).stdin(Stdio::null());
+    let Ok(output) = show.output() else { return Vec::new() };
+    let mut files = Vec::new();
+    for properties in String::from_utf8_lossy(&output.stdout).split("\n\n") {
+        let cgroup = properties.lines().find_map(|line| line.strip_prefix("ControlGroup=")).unwrap_or_default();
+        for file in properties.lines().filter_map(|line| line.strip_prefix("EnvironmentFiles=")) {
+            let path = file.split(" (ignore_errors=").next().unwrap_or(file);
+            files.push((path.into(), Unit::of_cgroup(Path::new(cgroup))));
+        }
+    }
+    files
+}

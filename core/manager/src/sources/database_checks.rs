@@ -1,0 +1,196 @@
+//! Asks each database again whether its accounts are as wardroom has left them. A restore or a failover can bring a
+//! leaked password back. That is only reported, because an admin may have enabled the account on purpose.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::{StreamExt, stream};
+use wardroom_state::command::{Command, CredentialChange};
+use wardroom_state::event::ObjectKey;
+use wardroom_state::model::credential::{Credential, DatabaseCheck, Kind, Stage, is_same_role};
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::secret::ValueExpiry;
+use wardroom_state::{Feature, State};
+
+use crate::context::Context;
+use crate::hooks::SourceOperation;
+use crate::replica::next_change;
+use crate::sources::requests::{SourcePath, current_value};
+use crate::sources::withdrawals;
+use crate::wire;
+use crate::wire::error::Failure;
+use crate::worklist::{earliest, time_until};
+
+const INTERVAL_MS: i64 = 300_000;
+/// The least time between two rounds. It is also enough for a rotation to store the account that it has just enabled.
+const PAUSE: Duration = Duration::from_secs(1);
+const CONCURRENT_CHECKS: usize = 4;
+
+/// Checks each secret with database accounts at an interval, and after it has changed. Runs while this manager leads.
+pub(super) async fn keep_checking(context: &Context) {
+    let mut applied = context.replica.subscribe();
+    // For each secret, its `version_index` at the last check, and when the next one is due.
+    let mut schedule: BTreeMap<SecretId, (u64, i64)> = BTreeMap::new();
+    loop {
+        let now_ms = context.now_ms();
+        let mut due = Vec::new();
+        context.replica.read(|state| {
+            let roles = roles(state);
+            schedule.retain(|id, _| roles.contains_key(id));
+            for (id, from) in roles {
+                let Some(index) = state.secrets().get(&id).map(|secret| secret.version_index) else { continue };
+                if schedule.get(&id).is_none_or(|&(checked, due_ms)| checked != index || due_ms <= now_ms) {
+                    let postpone_ms = postpone_at_ms(state, &id).filter(|at_ms| *at_ms > now_ms);
+                    let next_ms = earliest(postpone_ms, Some(now_ms + INTERVAL_MS)).unwrap_or(now_ms);
+                    schedule.insert(id.clone(), (index, next_ms));
+                    due.push((id, from));
+                }
+            }
+        });
+        stream::iter(due)
+            .for_each_concurrent(CONCURRENT_CHECKS, |(id, from)| async move {
+                let postponed = postpone_expiry(context, &id, &from).await;
+                if let Err(error) = postponed.and(check(context, &id, &from).await) {
+                    tracing::warn!(from, %error, "cannot check the accounts of a database");
+                }
+            })
+            .await;
+
+        let change = next_change(&mut applied, |applied| {
+            applied.touches(|key| matches!(key, ObjectKey::Secret(_) | ObjectKey::Cluster))
+        });
+        match schedule.values().map(|(_, due_ms)| *due_ms).min() {
+            Some(due_ms) => _ = tokio::time::timeout(time_until(due_ms, context.now_ms()), change).await,
+            None => _ = change.await,
+        }
+        tokio::time::sleep(PAUSE).await;
+    }
+}
+
+/// The `SOURCE:ROLE` of each secret's newest account. After a restore, the old cluster may be changing the accounts.
+fn roles(state: &State) -> BTreeMap<SecretId, String> {
+    if !state.supports(Feature::DATABASE_CHECKS) || state.outside_held_since_ms().is_some() {
+        return BTreeMap::new();
+    }
+    let accounts =
+        state.credentials().filter_map(|(key, credential)| Some((&key.secret, credential.identity.source_path()?)));
+    accounts.collect::<BTreeMap<_, _>>().into_iter().map(|(id, from)| (id.clone(), from.to_owned())).collect()
+}
+
+/// Checks the secrets of a role, or of a whole source, for `source test`. Fails with the first problem.
+pub(crate) async fn test(context: &Context, tested: &str) -> Result<(), Failure> {
+    for (id, from) in context.replica.read(roles) {
+        if !is_same_role(&from, tested) && !super::requests::source_name(&from).eq_ignore_ascii_case(tested) {
+            continue;
+        }
+        let found = wire::credentials::database_check_to_proto(&check(context, &id, &from).await?);
+        let Some(secret) = context.replica.read(|state| state.secrets().get(&id).map(wire::secret_basics_to_proto))
+        else {
+            continue;
+        };
+        if !found.reverted.is_empty() {
+            let fix = wardroom_view::credentials::repair_command(&secret);
+            return Err(Failure::precondition(format!("{}: {}; next step: `{fix}`", secret.name, found.reverted)));
+        }
+        if !found.expiry.is_empty() {
+            return Err(Failure::precondition(found.expiry));
+        }
+    }
+    Ok(())
+}
+
+/// Compares the secret's accounts with the database, and records the result if it has changed.
+pub(super) async fn check(context: &Context, id: &SecretId, from: &str) -> Result<DatabaseCheck, Failure> {
+    let Some(expected) = context.replica.read(|state| Some(state.secrets().get(id)?.version_index)) else {
+        return Ok(DatabaseCheck::default());
+    };
+    let recorded = context.replica.read(|state| state.database_check(id).cloned()).unwrap_or_default();
+    let mut check = compare(context, id, from, &recorded).await?;
+    if !check.enabled_again.is_subset(&recorded.enabled_again) {
+        tokio::time::sleep(PAUSE).await;
+        check = compare(context, id, from, &recorded).await?;
+    }
+    if check != recorded {
+        withdrawals::record(
+            context,
+            CredentialChange::NoteCheck { secret: id.clone(), check: check.clone(), expected },
+        )
+        .await;
+    }
+    Ok(check)
+}
+
+async fn compare(
+    context: &Context,
+    id: &SecretId,
+    from: &str,
+    recorded: &DatabaseCheck,
+) -> Result<DatabaseCheck, Failure> {
+    // Once its source is removed, a database is no longer ours to check.
+    let Ok(source) = SourcePath::resolve(context, from) else { return Ok(DatabaseCheck::default()) };
+    let found = source.request(context, SourceOperation::Inspect).await?.inspection;
+    let works = |version: &u32| {
+        context.replica.read(|state| state.credential_of(id, *version, Kind::Account).is_some_and(Credential::works))
+    };
+
+    let current = context.replica.read(|state| state.secrets().get(id)?.current);
+    // The account of a replaced version may have a leaked password again, until it is disabled.
+    let mut refused_version = recorded.refused_version.filter(|version| Some(*version) != current);
+    if current.as_ref().is_some_and(works)
+        && let Some(value) = current_value(context, id)?
+    {
+        match SourcePath::resolve(context, from)?.request(context, SourceOperation::TestLogin(value)).await {
+            Ok(reply) if reply.is_login_refused => refused_version = current,
+            Ok(_) => {}
+            // The programs may have used up the account's connections.
+            Err(_) => refused_version = recorded.refused_version,
+        }
+    }
+    let mut enabled = found.enabled_accounts;
+    context.replica.read(|state| enabled.retain(|account| should_be_disabled(state, from, account)));
+    Ok(DatabaseCheck {
+        enabled_again: enabled.into_iter().collect(),
+        refused_version: refused_version.filter(works),
+        role_login: found.role_login,
+        expiry: found.expiry,
+    })
+}
+
+/// Whether wardroom has disabled the account, and no secret has been given it since.
+fn should_be_disabled(state: &State, from: &str, account: &str) -> bool {
+    let credentials =
+        state.credentials().map(|(_, credential)| credential).filter(|Credential { identity, .. }| {
+            identity.accounts().contains(&account)
+                && identity.source_path().is_some_and(|path| is_same_role(path, from))
+        });
+    let latest = credentials.max_by_key(|credential| (credential.works(), credential.since_ms));
+    latest.is_some_and(|credential| matches!(credential.stage, Stage::Disabled | Stage::Closed))
+}
+
+/// When the current password has only half of the secret's maximum age left.
+fn postpone_at_ms(state: &State, id: &SecretId) -> Option<i64> {
+    let secret = state.secrets().get(id).filter(|secret| secret.max_age_ms > 0 && secret.schedule.is_some())?;
+    let version = secret.versions.get(&secret.current?)?;
+    let expires_at_ms = state.value_expiry(id, version.number)?.at_ms;
+    let margin_ms = (secret.max_age_ms / 2).min(expires_at_ms.abs_diff(version.created_at_ms) / 4);
+    Some(expires_at_ms.saturating_sub_unsigned(margin_ms))
+}
+
+/// Keeps the current password from expiring while its rotation waits for proof that the other account is unused.
+async fn postpone_expiry(context: &Context, id: &SecretId, from: &str) -> Result<(), Failure> {
+    let now_ms = context.now_ms();
+    let held_up = context.replica.read(|state| {
+        postpone_at_ms(state, id).filter(|at_ms| *at_ms <= now_ms)?;
+        super::accounts::previous_account(state, id).filter(|(_, account)| !account.uses.is_empty())?;
+        let secret = state.secrets().get(id)?;
+        let version = secret.versions.get(&secret.current?)?;
+        let account = state.credential_of(id, version.number, Kind::Account)?.identity.accounts().pop()?.to_owned();
+        Some((account, version.id.clone(), secret.max_age_ms))
+    });
+    let Some((account, version, max_age_ms)) = held_up else { return Ok(()) };
+    let operation = SourceOperation::PostponeExpiry { account: &account, max_age_ms };
+    let reply = SourcePath::resolve(context, from)?.request(context, operation).await?;
+    let expiry = reply.value_expires_at_ms.map(|at_ms| ValueExpiry { at_ms, names: Vec::new() });
+    context.proposer.propose_as_system(Command::SetValueExpiry { secret: id.clone(), version, expiry }).await?;
+    Ok(())
+}

@@ -1,0 +1,52 @@
+//! Asks a database whether its accounts are still as wardroom has left them, and who else has access to their role.
+
+use std::time::Duration;
+
+use super::credentials::RolePath;
+use super::server::Server;
+use super::{Engine, Owner, look_up_account, look_up_accounts, mariadb, password_lifetime, postgres};
+use crate::error::SourceError;
+use crate::request::SourceRequest;
+
+/// What a database says about a role and its accounts.
+#[derive(Debug, Default)]
+pub struct Inspection {
+    /// The `HOST:PORT` that was asked.
+    pub server: String,
+    pub enabled_accounts: Vec<String>,
+    /// Whether other servers replicate this one. Ending a session has no effect on them.
+    pub has_standbys: bool,
+    /// Says that the role can log in by itself, and how to change that.
+    pub role_login: Option<String>,
+    /// Says that an account will not expire, and how to change that.
+    pub expiry: Option<String>,
+}
+
+pub(crate) async fn inspect(request: &SourceRequest<'_>, path: &str) -> Result<Inspection, SourceError> {
+    let role_path = RolePath::parse(request.definition, path)?;
+    let Server { host, port, .. } = Server::for_source(request)?;
+    let accounts = look_up_accounts(request, &role_path).await?.into_iter();
+    let enabled = accounts.filter(|account| account.is_enabled && account.owner != Owner::SomebodyElse);
+    let enabled_accounts: Vec<String> = enabled.map(|account| account.name).collect();
+    let inspection = match role_path.engine {
+        Engine::Postgres => postgres::inspect(request, role_path.role).await?,
+        Engine::Mariadb => mariadb::inspect(request, &enabled_accounts).await?,
+    };
+    Ok(Inspection { server: format!("{host}:{port}"), enabled_accounts, ..inspection })
+}
+
+/// Gives the password of an account a whole new lifetime. Returns when it expires, in Unix milliseconds.
+pub(crate) async fn postpone_expiry(
+    request: &SourceRequest<'_>,
+    path: &str,
+    name: &str,
+    max_age: Duration,
+) -> Result<Option<i64>, SourceError> {
+    let role_path = RolePath::parse(request.definition, path)?;
+    look_up_account(request, &role_path, name).await?.check_belongs_to_nobody_else(role_path.role)?;
+    let lifetime = password_lifetime(request, max_age);
+    match role_path.engine {
+        Engine::Postgres => postgres::set_expiry(request, name, lifetime).await,
+        Engine::Mariadb => mariadb::set_expiry(request, name, lifetime).await,
+    }
+}

@@ -1,0 +1,77 @@
+//! Stores what is known about credentials besides their life cycle: how long they stay valid, what their databases
+//! have answered, and which keys were retired.
+
+use crate::apply::audit::Outcome;
+use crate::apply::check_unchanged;
+use crate::apply::transaction::Transaction;
+use crate::event::ObjectKey;
+use crate::model::credential::{AccountNotes, CredentialKey, DatabaseCheck};
+use crate::model::ids::SecretId;
+use crate::refusal::Refusal;
+use crate::store::indexes::{ACCOUNT_NOTES, DATABASE_CHECKS, RETIRE_AFTER, RETIRED_KEYS};
+
+/// How many retired keys are remembered. Beyond that, the oldest is forgotten.
+const RETIRED_KEYS_MAX: usize = 50_000;
+
+pub(super) fn set_retire_after(transaction: &mut Transaction<'_>, id: &SecretId, ms: u64) -> Result<(), Refusal> {
+    transaction.state.require(id)?;
+    if transaction.state.retire_after_ms(id) != Some(ms) {
+        transaction.set_map_entry(RETIRE_AFTER, |state| &mut state.secrets.retire_after, id, Some(ms));
+        transaction.mark_changed(id);
+        super::audit_update(transaction, id, format!("wait before retiring: {}", super::duration_or_none(ms)));
+    }
+    Ok(())
+}
+
+/// Changes the notes about an account, if it is still tracked.
+pub(super) fn edit(transaction: &mut Transaction<'_>, key: &CredentialKey, change: impl FnOnce(&mut AccountNotes)) {
+    if transaction.state.credential(key).is_none() {
+        return;
+    }
+    let mut notes = transaction.state.account_notes(key).cloned().unwrap_or_default();
+    change(&mut notes);
+    transaction.set_map_entry(ACCOUNT_NOTES, |state| &mut state.secrets.account_notes, key, Some(notes));
+    let is_removed = !transaction.state.secrets().contains_key(&key.secret);
+    transaction.emit_change(if is_removed { ObjectKey::Cluster } else { ObjectKey::Secret(key.secret.clone()) });
+}
+
+/// Deletes the notes about an account that is no longer tracked.
+pub(super) fn forget_if_untracked(transaction: &mut Transaction<'_>, key: &CredentialKey) {
+    if transaction.state.credential(key).is_none() {
+        transaction.set_map_entry(ACCOUNT_NOTES, |state| &mut state.secrets.account_notes, key, None);
+    }
+}
+
+pub(super) fn record_check(
+    transaction: &mut Transaction<'_>,
+    id: &SecretId,
+    check: &DatabaseCheck,
+    expected: u64,
+) -> Result<(), Refusal> {
+    check_unchanged(transaction.state.require(id)?.version_index, Some(expected))?;
+    if !check.enabled_again.is_empty() || check.refused_version.is_some() {
+        let name = transaction.state.secret_name(id).to_owned();
+        transaction.audit_outcome("source.failed", name, Outcome::Failed, "its accounts were changed at the database");
+    }
+    let entry = (*check != DatabaseCheck::default()).then(|| check.clone());
+    transaction.set_map_entry(DATABASE_CHECKS, |state| &mut state.secrets.database_checks, id, entry);
+    transaction.emit_change(ObjectKey::Secret(id.clone()));
+    Ok(())
+}
+
+pub(super) fn remember_retired_key(transaction: &mut Transaction<'_>, fingerprint: &[u8; 32]) {
+    let keys = transaction.state.retired_keys();
+    if keys.len() >= RETIRED_KEYS_MAX
+        && let Some((&oldest, _)) = keys.iter().min_by_key(|(_, at_ms)| **at_ms)
+    {
+        transaction.set_map_entry(RETIRED_KEYS, |state| &mut state.secrets.retired_keys, &oldest, None);
+    }
+    let now_ms = transaction.now_ms;
+    transaction.set_map_entry(RETIRED_KEYS, |state| &mut state.secrets.retired_keys, fingerprint, Some(now_ms));
+}
+
+/// Deletes the settings and checks of a secret that is being removed.
+pub(super) fn forget_secret(transaction: &mut Transaction<'_>, id: &SecretId) {
+    transaction.set_map_entry(RETIRE_AFTER, |state| &mut state.secrets.retire_after, id, None);
+    transaction.set_map_entry(DATABASE_CHECKS, |state| &mut state.secrets.database_checks, id, None);
+}
