@@ -251,6 +251,45 @@ fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
     assert_eq!(site.stored(), [""; 0]);
 }
 
+#[test]
+fn a_revoked_name_that_returns_is_a_failure_and_reopens_the_leak() {
+    let Some(site) = Site::or_skip("a revoked name in a synced Docker Swarm") else { return };
+    site.feed("secret create password -", "one").ok();
+    site.line(&format!("{CREATE} --name sync --secret source=password,target=db")).ok();
+    site.feed("secret rotate password - --yes", "two").ok();
+    site.line("secret revoke password --yes").ok();
+    site.await_output("secret exposure password@1", "(closed)");
+    // A task that has never had the secret must notice it too.
+    let task = site.await_sync("");
+    site.line("service update --force sync").ok();
+    site.await_sync(&task);
+
+    std::fs::write(site.path("value"), "one").unwrap();
+    let restore = format!("secret create db {}", site.path("value"));
+    site.docker(&restore);
+    site.swarm.service("web", "1", IDLE);
+    site.await_output("status", "its name is back in the Docker Swarm (stored as db, service web)");
+    assert_ne!(site.line("status --fail-on failure").code, 0);
+    for version in [1, 2] {
+        let report = site.line(&format!("secret exposure password@{version}")).out;
+        assert!(report.contains("stored as db") && !report.contains("(closed)"), "{report}");
+    }
+    site.await_held(&["one"]);
+
+    site.docker("service rm web");
+    site.docker("secret rm db");
+    site.await_output("secret exposure password@2", "(closed)");
+
+    site.line("secret rm password").ok();
+    site.docker(&restore);
+    site.await_output("status", "db v2 is revoked");
+
+    site.feed("secret create db -", "three").ok();
+    site.line("service update --secret-add db --take-over sync").ok();
+    until("the failure is over", || (site.line("status --fail-on failure").code == 0).then_some(()));
+    assert!(!site.docker("config inspect wardroom-lost-copies").contains("revoked"));
+}
+
 fn names_the_services_as_unverified(site: &Site) {
     let holders = site.line("secret holders password").ok();
     for service in ["web", "api"] {

@@ -30,6 +30,7 @@ mod names;
 mod objects;
 mod owner;
 pub mod read_values;
+mod revoked_names;
 mod rotation;
 mod rotation_journal;
 mod service_spec;

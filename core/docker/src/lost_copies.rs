@@ -82,7 +82,11 @@ pub(crate) fn read(labels: &Labels) -> Vec<LostCopy> {
 /// Records that these secret files may remain on removed nodes, as labels of the Docker config `NAME`. Creates that
 /// config if necessary.
 pub(crate) async fn add(engine: &Engine, copies: &[LostCopy]) -> Result<(), EngineError> {
-    if copies.is_empty() {
+    add_labels(engine, copies.iter().map(|copy| (copy.label(), json!(copy).to_string())).collect()).await
+}
+
+pub(crate) async fn add_labels(engine: &Engine, labels: Labels) -> Result<(), EngineError> {
+    if labels.is_empty() {
         return Ok(());
     }
     // Create the config in case it does not exist yet. Docker refuses an empty config, hence the dummy `Data`. An error
@@ -91,9 +95,8 @@ pub(crate) async fn add(engine: &Engine, copies: &[LostCopy]) -> Result<(), Engi
 
     let path = format!("configs/{NAME}");
     let edit = engine.edit(&path, |spec| {
-        for copy in copies {
-            let label_value = json!(copy).to_string();
-            spec["Labels"][copy.label()] = label_value.into();
+        for (name, value) in &labels {
+            spec["Labels"][name] = value.as_str().into();
         }
         true // The spec has changed.
     });
@@ -103,14 +106,18 @@ pub(crate) async fn add(engine: &Engine, copies: &[LostCopy]) -> Result<(), Engi
 
 /// Deletes the Docker labels which record that these secret files may remain on removed nodes. No file is erased.
 pub(crate) async fn remove(engine: &Engine, copies: &[LostCopy]) -> Result<(), EngineError> {
-    if copies.is_empty() {
+    remove_labels(engine, copies.iter().map(LostCopy::label).collect()).await
+}
+
+pub(crate) async fn remove_labels(engine: &Engine, names: Vec<String>) -> Result<(), EngineError> {
+    if names.is_empty() {
         return Ok(());
     }
     let path = format!("configs/{NAME}");
     let edit = engine.edit(&path, |spec| {
         let Some(labels) = spec["Labels"].as_object_mut() else { return false };
-        for copy in copies {
-            labels.remove(&copy.label());
+        for name in &names {
+            labels.remove(name);
         }
         true
     });

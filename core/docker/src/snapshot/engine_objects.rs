@@ -8,6 +8,7 @@ use super::versions::{VersionedSecret, group};
 use crate::lost_copies::LostCopy;
 use crate::names::CONFIG_PREFIX;
 use crate::objects::{Node, Secret, Service, Swarm, Task};
+use crate::owner::OwnerLabel;
 use crate::rotation_journal::{HEARTBEAT_TIMEOUT_MS, Journal};
 
 /// How long a new task must keep running before it counts as stable ("settled"), unless its service sets its own time
@@ -25,6 +26,7 @@ pub(crate) struct EngineObjects {
     /// The changes that wardroom has made, oldest first.
     pub(crate) audit_records: Vec<AuditRecord>,
     pub(crate) lost_copies: Vec<LostCopy>,
+    pub(crate) revoked_names: BTreeMap<String, OwnerLabel>,
     /// The current time on the Docker Engine's machine, in Unix milliseconds. It may differ from this machine's clock.
     pub(crate) now_ms: i64,
 }

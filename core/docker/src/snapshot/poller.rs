@@ -20,7 +20,7 @@ use wardroom_engine::{Engine, EngineError, filters_query, json};
 
 use super::{EngineObjects, SwarmSnapshot, convert, held_secrets, versions};
 use crate::objects::Secret;
-use crate::{active_rotations, audit_log, lost_copies};
+use crate::{active_rotations, audit_log, lost_copies, revoked_names};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before the next request, after a request to the engine has failed.
@@ -122,6 +122,7 @@ impl Poller {
             configs.into_iter().partition(|config| config.spec.name == lost_copies::NAME);
         let audit_records = audit_configs.first().map(|config| audit_log::read_records(&config.spec.labels));
         let lost_copies = lost_copy_configs.first().map(|config| lost_copies::read(&config.spec.labels));
+        let revoked_names = lost_copy_configs.first().map(|config| revoked_names::read(&config.spec.labels));
 
         let mut docker = EngineObjects {
             // This response is wiped, because it contains the join tokens.
@@ -133,6 +134,7 @@ impl Poller {
             configs,
             audit_records: audit_records.unwrap_or_default(),
             lost_copies: lost_copies.unwrap_or_default(),
+            revoked_names: revoked_names.unwrap_or_default(),
             now_ms: engine.now_ms(),
         };
         versions::restore_revocations(&mut docker);

@@ -31,6 +31,8 @@ pub(super) struct Copies {
     destroyed: BTreeSet<ValueId>,
     /// The values that the wardroom cluster has revoked.
     revoked: BTreeSet<ValueId>,
+    /// The revoked values whose name another client has created again in Docker's store.
+    restored: BTreeSet<ValueId>,
     /// When the sync task last updated a service that had fallen back to an old version, in Unix milliseconds. The key
     /// is the service's name and Docker's id of the version that the service was given.
     moved_forward_at_ms: BTreeMap<(String, String), i64>,
@@ -138,9 +140,26 @@ impl Copies {
                 self.values_by_docker_id.insert(object.id.clone(), label.values);
             }
         }
+        self.find_restored_values(docker, owner);
         self.update_service_names(docker);
         self.keep_only_unreachable_copies(docker);
         self.add_copies_in_containers(docker);
+    }
+
+    /// Finds the revoked names that are back without an owner. Docker never returns a secret's value, so they are
+    /// assumed to contain the revoked one.
+    fn find_restored_values(&mut self, docker: &EngineObjects, owner: &Owner) {
+        self.restored.clear();
+        for (name, secret) in docker.versioned_secrets() {
+            let Some(revoked) = docker.revoked_names.get(&name) else { continue };
+            if revoked.owner != *owner || secret.owner().is_some() {
+                continue;
+            }
+            for version in secret.stored_versions() {
+                self.values_by_docker_id.insert(version.docker.id.clone(), revoked.values.clone());
+                self.restored.extend(revoked.values.iter().cloned());
+            }
+        }
     }
 
     /// Records the names of all services. The name of a removed service is kept for as long as Docker lists its tasks.
@@ -208,7 +227,11 @@ impl Copies {
 
     /// Whether the version contains a value that the cluster has revoked.
     pub(super) fn is_revoked(&self, version: &Version) -> bool {
-        self.values_of(version).iter().any(|value| self.revoked.contains(value))
+        self.revoked_values_of(version).next().is_some()
+    }
+
+    pub(super) fn revoked_values_of(&self, version: &Version) -> impl Iterator<Item = &ValueId> {
+        self.values_of(version).iter().filter(|value| self.revoked.contains(value))
     }
 
     /// Whether the version contains a value that the cluster has destroyed.
@@ -243,7 +266,9 @@ impl Copies {
             let unreachable = self.unreachable_nodes_with(value);
             let has_copy = !names.is_empty() || !services.is_empty() || !unreachable.is_empty();
             if has_copy || pending_values.contains(&value) {
-                let copy = Some(v1::SwarmCopy { names, ids, services, unreachable, ..v1::SwarmCopy::default() });
+                let revoked = self.restored.contains(value);
+                let copy =
+                    Some(v1::SwarmCopy { names, ids, services, unreachable, revoked, ..v1::SwarmCopy::default() });
                 let ValueId { secret_id, version } = value.clone();
                 values.push(v1::SwarmValue { secret_id, version, copy, destroyed: false });
             }
@@ -263,14 +288,14 @@ impl Copies {
         nodes.into_iter().collect()
     }
 
-    /// Whether the report shows a revoked value in Docker's store or in a service. Copies on unreachable nodes do not
-    /// count, because the sync task can do nothing about them.
+    /// Whether the report shows a revoked value in Docker's store or in a service. Restored values and copies on
+    /// unreachable nodes do not count, because the sync task can do nothing about them.
     pub(super) fn has_revoked_value(&self, report: &v1::SwarmReport) -> bool {
         report.values.iter().any(|value| {
             let Some(copy) = &value.copy else { return false };
             let is_stored_or_used = !copy.names.is_empty() || !copy.services.is_empty();
-            is_stored_or_used
-                && self.revoked.contains(&ValueId { secret_id: value.secret_id.clone(), version: value.version })
+            let id = ValueId { secret_id: value.secret_id.clone(), version: value.version };
+            is_stored_or_used && self.revoked.contains(&id) && !self.restored.contains(&id)
         })
     }
 
@@ -296,6 +321,7 @@ impl Copies {
             let hostnames: BTreeSet<&str> = tasks.iter().filter_map(|task| docker.hostname_of(task)).collect();
             let move_times = ids.iter().filter_map(|id| self.moved_forward_at_ms.get(&(name.to_owned(), id.clone())));
             let problem = match docker.services.iter().find(|service| service.spec.name == name) {
+                Some(_) if self.restored.contains(value) => Some(format!("{name} was deployed with the revoked name")),
                 Some(service) if self.revoked.contains(value) => why_not_removed(docker, service, &tasks, ids),
                 Some(service) => self.why_not_moved(docker, service, value, ids),
                 // The service was removed, and only its containers are left.

@@ -22,6 +22,8 @@
 //! - **A revoked value is removed** from the services and then deleted, without waiting for deployments. If the latest
 //!   version is revoked, the earlier versions are removed too, so that none of them becomes current again. A service
 //!   that runs only once is not changed, because that would run it again; the report lists it instead.
+//! - **A revoked name that another client creates again is reported** as a copy of the revoked value. It is not
+//!   deleted, because it is not ours.
 //! - **A version that is not revoked is deleted only when it is no longer needed:** it is not the current version, no
 //!   service uses it, and no running rotation or unfinished update can roll back to it.
 //! - **Only a revocation interrupts somebody else's deployment.** All other changes to a service wait, because a write

@@ -8,7 +8,8 @@ use wardroom_engine::EngineError;
 
 use super::cleanup::CleanupSituation;
 use super::{Progress, SwarmSync, SyncedFile};
-use crate::owner::ValueId;
+use crate::owner::{OwnerLabel, ValueId};
+use crate::revoked_names;
 use crate::rotation::RotationError;
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::VersionedSecret;
@@ -153,6 +154,9 @@ impl SwarmSync {
         if has_changed {
             return Ok(SecretState::Changed);
         }
+        if docker.revoked_names.contains_key(&secret.name) {
+            revoked_names::remove(&self.swarm.engine, &secret.name).await?;
+        }
         self.set_sync_stage(file, SyncStage::Finished);
         Ok(SecretState::InSync)
     }
@@ -185,8 +189,25 @@ impl SwarmSync {
         if let Some(state) = self.continue_rotation(docker, secret, None).await? {
             return Ok(state);
         }
+        // Record the name before it is deleted, but do not let a failure delay the revocation.
+        let recorded = self.record_name_if_revoked(docker, secret).await;
         let has_changed = self.clean_up_versions(docker, secret, CleanupSituation::NoFile).await?;
+        recorded?;
         Ok(if has_changed { SecretState::Changed } else { SecretState::InSync })
+    }
+
+    /// Records the secret's name in the Swarm if its latest value is revoked, so that its return is noticed.
+    async fn record_name_if_revoked(
+        &self,
+        docker: &EngineObjects,
+        secret: &VersionedSecret,
+    ) -> Result<(), EngineError> {
+        let Some(latest) = secret.latest() else { return Ok(()) };
+        let values: Vec<ValueId> = self.copies.revoked_values_of(latest).cloned().collect();
+        if values.is_empty() || docker.revoked_names.contains_key(&secret.name) {
+            return Ok(());
+        }
+        revoked_names::add(&self.swarm.engine, &secret.name, &OwnerLabel { owner: self.owner.clone(), values }).await
     }
 
     fn owns(&self, secret: &VersionedSecret) -> bool {

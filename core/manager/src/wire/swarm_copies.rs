@@ -75,10 +75,10 @@ pub(super) fn swarm_report_from_proto(task: &str, report: v1::SwarmReport) -> Re
 /// version number.
 fn swarm_value_from_proto(value: v1::SwarmValue) -> Result<((SecretId, u32), SwarmCopy), Failure> {
     limits::check_id("secret", &value.secret_id)?;
-    let v1::SwarmCopy { names, ids, services, unreachable, .. } = value.copy.unwrap_or_default();
+    let v1::SwarmCopy { names, ids, services, unreachable, revoked, .. } = value.copy.unwrap_or_default();
     let services = services
         .into_iter()
         .map(|service| copy_fields!(service => SwarmService [name tasks hostnames reverted_at_ms problem] {}));
-    let copy = SwarmCopy { names, ids, services: services.collect(), unreachable, ..SwarmCopy::default() };
+    let copy = SwarmCopy { names, ids, services: services.collect(), unreachable, revoked, ..SwarmCopy::default() };
     Ok(((SecretId::new(value.secret_id), value.version), copy))
 }

@@ -78,6 +78,8 @@ impl Feature {
     pub const KEEPING_FAILED_DELIVERIES: Self = Self(7);
 
     pub const CREDENTIALS: Self = Self(8);
+    /// A sync task's report reopens the record of a revoked value whose name is back in its Docker Swarm.
+    pub const RESTORED_SWARM_COPIES: Self = Self(8);
     pub const ROTATE_HOURS: Self = Self(8);
     /// The state stores which secrets each task is still copying into its Docker Swarm, as its worker reports them.
     pub const SYNCING_REPORTS: Self = Self(8);

@@ -81,7 +81,8 @@ fn report_waiting_rotation(view: &ClusterView, rotation: &Rotation, now_ms: i64,
         .command(format!("wardroom rotation inspect {}", rotation.id));
 }
 
-/// Reports a revoked value that is still in a Docker Swarm, although Docker has had time to remove it.
+/// Reports a revoked value that is still in a Docker Swarm, although Docker has had time to remove it, or that
+/// is back there.
 fn report_revoked_copy(view: &ClusterView, file_record: &FileRecord, now_ms: i64, findings: &mut Findings) {
     let FileRecord { secret_id, secret_name: name, version, .. } = file_record;
     let secret = view.secrets.get(secret_id);
@@ -90,20 +91,27 @@ fn report_revoked_copy(view: &ClusterView, file_record: &FileRecord, now_ms: i64
         // The version is no longer listed, so its revocation counts as long ago.
         None => 0,
     };
+    let is_restored = swarm::is_restored(view, file_record);
+    let is_being_removed = !is_restored && now_ms.saturating_sub(revoked_at_ms) < REVOKE_GRACE_MS;
     // A copy whose erasure nothing can confirm is reported by the check for unconfirmed copies.
-    if now_ms.saturating_sub(revoked_at_ms) < REVOKE_GRACE_MS || !copies::can_confirm_erasure(view, file_record) {
+    if is_being_removed || !copies::can_confirm_erasure(view, file_record) {
         return;
     }
 
-    let what = format!("{name} v{version} is revoked, but still in {}", copies::location(view, file_record));
-    let problem = swarm::users([file_record]).map(|user| &user.service.problem).find(|problem| !problem.is_empty());
+    let (state, why) = if is_restored {
+        ("its name is back", "a stack file with `file:` restores the value; remove it from that file and from Docker")
+    } else {
+        let mut problems = swarm::users([file_record]).map(|user| user.service.problem.as_str());
+        ("still", problems.find(|problem| !problem.is_empty()).unwrap_or_default())
+    };
+    let what = format!("{name} v{version} is revoked, but {state} in {}", copies::location(view, file_record));
     let about = match secret {
         Some(secret) => About::Secret(secret.id.clone()),
         None => About::ALL_SECRETS,
     };
     findings
         .add(Severity::Failure, Check::Erasure.finding_name(format!("{name}/swarm/v{version}")), what, about)
-        .why(problem.cloned().unwrap_or_default())
+        .why(why)
         .command(format!("wardroom secret holders {name}"));
 }
 

@@ -97,8 +97,14 @@ impl<'a> Copies<'a> {
     fn collect(view: &'a ClusterView, secret_id: &str, listed_versions: &[Version], requested: VersionScope) -> Self {
         let mut copies = Self::default();
 
-        let unconfirmed_copies = view.unconfirmed_copies.owned_by(secret_id);
-        for copy in unconfirmed_copies.filter(|copy| requested.includes(copy.version)) {
+        for copy in view.unconfirmed_copies.owned_by(secret_id) {
+            // Docker does not reveal which value a restored name has, so it may be any earlier one too.
+            let is_earlier_requested = requested.number().is_some_and(|number| number < copy.version);
+            let may_have_value =
+                requested.includes(copy.version) || (is_earlier_requested && swarm::is_restored(view, copy));
+            if !may_have_value {
+                continue;
+            }
             if can_confirm_erasure(view, copy) {
                 copies.pending.push(copy);
             } else {

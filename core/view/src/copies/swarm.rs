@@ -32,6 +32,13 @@ pub fn copy_of(file_record: &FileRecord) -> Option<&SwarmCopy> {
     file_record.copy.as_ref()?.swarm.as_ref()
 }
 
+/// Whether the copy appeared after its version was revoked, because somebody created its name in the Swarm again.
+pub(crate) fn is_restored(view: &ClusterView, file_record: &FileRecord) -> bool {
+    let Some(secret) = view.secrets.get(&file_record.secret_id) else { return false };
+    copy_of(file_record).is_some_and(|copy| copy.revoked)
+        && secret.version(file_record.version).is_some_and(|version| version.state_since_ms < file_record.since_ms)
+}
+
 /// Whether the service syncs its secrets into a Docker Swarm.
 pub fn is_sync_service(service: &Service) -> bool {
     service.spec.as_ref().is_some_and(|spec| spec.executor() == Executor::Swarm)

@@ -8,6 +8,7 @@
 //! - The record belongs to the service's name, not to one task. It moves to whichever live task reports the copy.
 //! - This module closes a record only if a complete report omits the copy and the value is not on its way to the task,
 //!   or if the task was rejected before any report.
+//! - The record of a revoked value is opened again if the task reports that its name is back in the Swarm.
 //!
 //! # Assumptions
 //!
@@ -21,6 +22,7 @@ use crate::apply::audit::shorten;
 use crate::apply::file_record;
 use crate::apply::transaction::Transaction;
 use crate::command::SwarmReport;
+use crate::encoding::Feature;
 use crate::model::file_record::{FileRecordKey, FileRecordState};
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::task::TaskState;
@@ -97,12 +99,20 @@ fn apply_report(transaction: &mut Transaction<'_>, node: &NodeId, report: &Swarm
         let key = FileRecordKey::new(secret, *version, node, &report.task, SWARM_TARGET);
         let position = unreported.iter().position(|recorded| recorded.key.has_same_version(&key));
         let recorded = position.map(|position| unreported.swap_remove(position));
-        // A copy that has no record and whose value is deleted must be one that an admin has told us to stop tracking.
-        // Do not start to track it again.
-        if recorded.is_none() && transaction.state.version_with_value(secret, *version).is_none() {
+        let is_deleted = transaction.state.version_with_value(secret, *version).is_none();
+        // In a report, `revoked` means that another client has created the name of a revoked value again.
+        let is_restored = is_deleted && reported.revoked && transaction.state.supports(Feature::RESTORED_SWARM_COPIES);
+        // Any other copy that has no record and whose value is deleted must be one that an admin has told us to stop
+        // tracking. Do not start to track it again.
+        if recorded.is_none() && is_deleted && !is_restored {
             continue;
         }
-        let copy = SwarmCopy { service: service.clone(), swarm_id: report.swarm_id.clone(), ..reported.clone() };
+        let copy = SwarmCopy {
+            service: service.clone(),
+            swarm_id: report.swarm_id.clone(),
+            revoked: is_restored,
+            ..reported.clone()
+        };
         update_record(transaction, &key, copy, recorded);
     }
 
@@ -141,8 +151,8 @@ fn update_record(
         None => (None, SwarmCopy::default()),
     };
 
-    // The managers decide whether a copy is revoked, so a report cannot change that.
-    copy.revoked = old_copy.revoked;
+    // A report cannot undo a revocation.
+    copy.revoked |= old_copy.revoked;
     // `reverted_at_ms` is when a service of the Swarm was last found back on an earlier version of the secret, or 0.
     // Keep the later time, because a new task does not know what its predecessor found.
     for service in &mut copy.services {
@@ -189,8 +199,13 @@ fn store_swarm_copy(
     old_key: Option<&FileRecordKey>,
 ) {
     let old_key = old_key.unwrap_or(key);
+    let secret_name = match transaction.state.secret_name_of_file(old_key) {
+        Some(name) => name.to_owned(),
+        // A revoked name can return after its secret was removed.
+        None => copy.names.first().cloned().unwrap_or_default(),
+    };
     let record = UnconfirmedCopy {
-        secret_name: transaction.state.secret_name_of_file(old_key).unwrap_or_default().to_owned(),
+        secret_name,
         hostname: DOCKER_SWARM.to_owned(),
         task_name: transaction.state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default(),
         holder: Holder::Swarm(copy),
