@@ -3,6 +3,7 @@
 use std::fmt;
 
 const LEFT: &str = "left the swarm";
+const DISCONNECTED: &str = "it has stopped or lost its connection";
 const NOT_REPORTED: &str = "it has not reported to the new leader yet";
 
 /// Why a node is not ready. It is stored as the node's status message, which `Display` writes.
@@ -12,6 +13,8 @@ pub enum NodeMessage {
     Left,
     /// The worker has not registered since the leader changed.
     NotReported,
+    /// The worker's connection to the leader was closed, and it has not registered again.
+    Disconnected,
 }
 
 impl NodeMessage {
@@ -20,6 +23,7 @@ impl NodeMessage {
         match message {
             LEFT => Some(Self::Left),
             NOT_REPORTED => Some(Self::NotReported),
+            DISCONNECTED => Some(Self::Disconnected),
             _ => None,
         }
     }
@@ -30,6 +34,7 @@ impl fmt::Display for NodeMessage {
         f.write_str(match self {
             Self::Left => LEFT,
             Self::NotReported => NOT_REPORTED,
+            Self::Disconnected => DISCONNECTED,
         })
     }
 }

@@ -36,6 +36,8 @@ pub(crate) struct Liveness {
     pub(crate) previous_period: Option<(Duration, Instant)>,
     /// When this leader last received a heartbeat from each worker that has a session.
     pub(crate) last_heartbeats: BTreeMap<NodeId, Instant>,
+    /// When the connection was closed, for each of those workers that has not registered again.
+    pub(crate) disconnections: BTreeMap<NodeId, Instant>,
 }
 
 /// Why a worker's call is refused.
@@ -60,6 +62,7 @@ struct Table {
     registrations: BTreeMap<NodeId, VecDeque<Instant>>,
     /// When `registrations` was last cleared of the nodes that have not opened a session recently.
     last_cleanup: Option<Instant>,
+    disconnections: watch::Sender<()>,
 }
 
 impl Table {
@@ -94,6 +97,7 @@ struct Term {
 struct Session {
     id: String,
     last_heartbeat: Instant,
+    disconnected_at: Option<Instant>,
     /// Whether the worker's inventory has been applied to the cluster state. The inventory is the first report of a
     /// session, and lists all secret files that the worker has. Any other file on the worker must have been sent in
     /// this session.
@@ -154,6 +158,7 @@ impl Sessions {
         let session = Session {
             id: id.to_owned(),
             last_heartbeat: now,
+            disconnected_at: None,
             is_inventory_applied: watch::Sender::new(false),
             ended: ended.clone(),
         };
@@ -207,6 +212,18 @@ impl Sessions {
         self.with_session(node, id, |session| session.is_inventory_applied.subscribe())
     }
 
+    /// Records that the worker's side of the session `id` was closed. Does nothing if the leader has ended the session.
+    pub(crate) fn record_disconnection(&self, node: &NodeId, id: &str, now: Instant) {
+        if self.with_session(node, id, |session| session.disconnected_at = Some(now)).is_ok() {
+            self.0.lock().disconnections.send_replace(());
+        }
+    }
+
+    /// Returns a receiver that is notified whenever a worker disconnects.
+    pub(crate) fn watch_disconnections(&self) -> watch::Receiver<()> {
+        self.0.lock().disconnections.subscribe()
+    }
+
     /// Makes a healthy node register again. Its last heartbeat still counts, so it has the usual time to come back
     /// before it is marked as down.
     pub(crate) fn interrupt_session(&self, node: &NodeId) {
@@ -241,7 +258,15 @@ impl Sessions {
 
         let last_heartbeats =
             term.sessions.iter().map(|(node, session)| (node.clone(), session.last_heartbeat)).collect();
-        Some(Liveness { leading_since: term.since, period, previous_period: term.previous_period, last_heartbeats })
+        let disconnections =
+            term.sessions.iter().filter_map(|(node, session)| Some((node.clone(), session.disconnected_at?))).collect();
+        Some(Liveness {
+            leading_since: term.since,
+            period,
+            previous_period: term.previous_period,
+            last_heartbeats,
+            disconnections,
+        })
     }
 }
 

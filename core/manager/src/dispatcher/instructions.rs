@@ -5,6 +5,7 @@
 use futures_util::Stream;
 use futures_util::stream;
 use tokio::sync::broadcast;
+use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use tonic::Status;
 use wardroom_api::v1;
@@ -30,6 +31,12 @@ pub(crate) struct InstructionStream {
     last_sent: Option<v1::SessionMessage>,
     /// The format version that the cluster state had when the session began.
     format_at_start: u8,
+}
+
+impl Drop for InstructionStream {
+    fn drop(&mut self) {
+        self.context.tables.sessions.record_disconnection(&self.node, &self.session_id, Instant::now());
+    }
 }
 
 impl InstructionStream {

@@ -2,7 +2,8 @@
 //!
 //! A worker is down after three missed heartbeats. The limit is six if this leader has not received any heartbeat from
 //! the worker yet, which is the case after an election and for a node that has just joined. If such a worker does not
-//! register within two seconds, it is marked as unknown in the meantime.
+//! register within two seconds, it is marked as unknown in the meantime. So is a worker whose connection was closed, so
+//! that a stopped worker is not shown as ready and gets no new tasks.
 //!
 //! A worker may register just while it is being marked. It then has a session and sends heartbeats, so a later round
 //! marks it as ready again.
@@ -45,7 +46,14 @@ impl Liveness {
 
     /// The time at which a worker is marked as unknown if it has still not connected to this leader.
     fn unknown_at(&self, node: &NodeId, first_seen: &WorkersFirstSeen) -> Instant {
-        self.waiting_since(node, first_seen) + REGISTRATION_TIMEOUT
+        match self.disconnections.get(node) {
+            Some(&disconnected_at) => disconnected_at + REGISTRATION_TIMEOUT,
+            None => self.waiting_since(node, first_seen) + REGISTRATION_TIMEOUT,
+        }
+    }
+
+    fn is_connected(&self, node: &NodeId) -> bool {
+        self.last_heartbeats.contains_key(node) && !self.disconnections.contains_key(node)
     }
 
     /// When this leader began to wait for the worker's first heartbeat. That is when the leader was elected, or when
@@ -102,7 +110,7 @@ fn workers_not_down(state: &State) -> impl Iterator<Item = &Node> {
 
 /// The workers that the cluster state lists as ready, although they have no session with this leader.
 fn ready_workers_without_session<'a>(state: &'a State, liveness: &Liveness) -> impl Iterator<Item = &'a Node> {
-    workers(state).filter(|node| node.state == NodeState::Ready && !liveness.last_heartbeats.contains_key(&node.id))
+    workers(state).filter(|node| node.state == NodeState::Ready && !liveness.is_connected(&node.id))
 }
 
 /// Returns the commands that change the states of workers. A worker is marked as down once its heartbeats are overdue,
@@ -117,12 +125,14 @@ pub(crate) fn decide(state: &State, liveness: &Liveness, first_seen: &WorkersFir
 
     for node in ready_workers_without_session(state, liveness) {
         if liveness.unknown_at(&node.id, first_seen) <= now && now < liveness.down_at(&node.id, first_seen) {
-            commands.push(set_node_state(node, NodeState::Unknown, NodeMessage::NotReported.to_string()));
+            let has_disconnected = liveness.disconnections.contains_key(&node.id);
+            let message = if has_disconnected { NodeMessage::Disconnected } else { NodeMessage::NotReported };
+            commands.push(set_node_state(node, NodeState::Unknown, message.to_string()));
         }
     }
 
     for node in workers(state).filter(|node| node.state == NodeState::Down || is_marked_as_not_reporting(node)) {
-        if liveness.last_heartbeats.contains_key(&node.id) && now < liveness.down_at(&node.id, first_seen) {
+        if liveness.is_connected(&node.id) && now < liveness.down_at(&node.id, first_seen) {
             commands.push(set_node_state(node, NodeState::Ready, String::new()));
         }
     }
@@ -135,7 +145,8 @@ fn set_node_state(node: &Node, state: NodeState, message: String) -> Command {
 
 /// Whether a leader has marked the node as unknown because the node did not connect to it in time.
 fn is_marked_as_not_reporting(node: &Node) -> bool {
-    node.state == NodeState::Unknown && NodeMessage::parse(&node.message) == Some(NodeMessage::NotReported)
+    node.state == NodeState::Unknown
+        && matches!(NodeMessage::parse(&node.message), Some(NodeMessage::NotReported | NodeMessage::Disconnected))
 }
 
 /// The earliest time at which a worker counts as down or unknown, if no more heartbeats arrive.
@@ -166,7 +177,13 @@ mod tests {
 
     fn liveness(since: Instant, heard: &[(&str, Instant)]) -> Liveness {
         let heard = heard.iter().map(|(name, at)| (node_id(name), *at)).collect();
-        Liveness { leading_since: since, period: PERIOD, previous_period: None, last_heartbeats: heard }
+        Liveness {
+            leading_since: since,
+            period: PERIOD,
+            previous_period: None,
+            last_heartbeats: heard,
+            disconnections: BTreeMap::new(),
+        }
     }
 
     /// The nodes that the commands mark with `as_state`.
@@ -215,6 +232,26 @@ mod tests {
         assert!(decide(&cluster.state, &liveness, start + PERIOD * 3 - Duration::from_millis(1)).is_empty());
         assert_eq!(down(&decide(&cluster.state, &liveness, start + PERIOD * 3)), ["w1"]);
         assert_eq!(next(&cluster.state, &liveness), Some(start + PERIOD * 3));
+    }
+
+    #[test]
+    fn a_worker_that_has_disconnected_is_unknown_until_it_registers_again() {
+        let mut cluster = TestCluster::with_workers(1);
+        let (sessions, node, start) = (Sessions::default(), node_id("w1"), Instant::now());
+        let _term = sessions.begin_term(start);
+        let soon = start + REGISTRATION_TIMEOUT;
+        let decide_at = |state: &State, now| decide(state, &sessions.liveness(PERIOD).unwrap(), now);
+        sessions.register(&node, "a", start).unwrap();
+        sessions.record_disconnection(&node, "a", start);
+        assert!(decide_at(&cluster.state, start).is_empty());
+        let mut commands = decide_at(&cluster.state, soon);
+        assert_eq!(marked(&commands, NodeState::Unknown), ["w1"]);
+        cluster.apply(commands.remove(0));
+        assert!(decide_at(&cluster.state, soon).is_empty());
+
+        sessions.register(&node, "b", soon).unwrap();
+        sessions.record_disconnection(&node, "a", soon);
+        assert_eq!(marked(&decide_at(&cluster.state, soon), NodeState::Ready), ["w1"]);
     }
 
     #[test]

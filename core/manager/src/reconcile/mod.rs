@@ -94,6 +94,7 @@ pub(crate) async fn lead(context: Context) {
     let _term_guard = context.tables.sessions.begin_term(Instant::now());
     let mut applied = context.replica.subscribe();
     let mut time_corrections = context.time.corrections();
+    let mut disconnections = context.tables.sessions.watch_disconnections();
     let mut leader = Leader::default();
     let mut changes = Changes::everything();
     let mut throttle = ScanThrottle::default();
@@ -139,6 +140,7 @@ pub(crate) async fn lead(context: Context) {
             biased;
             is_running = changes.wait_for_any(&mut applied) => if !is_running { return },
             Ok(()) = time_corrections.changed() => {}
+            Ok(()) = disconnections.changed() => leader.next_heartbeat_check = Some(Instant::now()),
             () = tokio::time::sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
         }
     }

@@ -110,7 +110,7 @@ fn previous_failure_note(view: &ClusterView, task: &v1::Task) -> String {
     }
 }
 
-/// The result of the `Assignment` step if the task's node was removed, is down or has not connected yet. Returns `None`
+/// The result of the `Assignment` step if the task's node was removed, is down or is not connected. Returns `None`
 /// if the node is ready.
 fn node_problem_link(view: &ClusterView, task: &v1::Task) -> Option<Link> {
     let name = &task.name;
@@ -130,7 +130,7 @@ fn node_problem_link(view: &ClusterView, task: &v1::Task) -> Option<Link> {
                 .with_advice(format!("start the daemon on {host}, or remove the node: {command}"))
                 .with_command(command)
         }
-        _ => Link::waiting(Step::Assignment, format!("{name} is on {host}, which has not connected yet"))
+        _ => Link::waiting(Step::Assignment, format!("{name} is on {host}, which is not connected"))
             .with_command(LIST_NODES),
     };
     Some(link.since(node.state_since_ms))
