@@ -85,3 +85,19 @@ fn a_restored_cluster_names_the_machines_that_have_not_reported() {
     restored.run(&["secret", "revoke", "pw", "--yes"]).refused(124, &locations);
     assert!(file.exists());
 }
+
+#[test]
+fn the_files_of_a_killed_worker_are_unknown_before_it_has_missed_a_heartbeat() {
+    let dir = scratch();
+    let (manager, mut worker) = manager_and_worker(dir.path());
+    grant(&manager);
+    manager.run(&["swarm", "update", "--dispatcher-heartbeat", "1m"]).ok();
+    let holders = || manager.run(&["secret", "holders", "pw"]).ok();
+    worker.kill();
+    until("the file is unknown", || holders().contains("node unreachable: had it").then_some(()));
+    let status = manager.ask(&["status"]).unwrap();
+    assert_eq!(status["files_unknown"], 1);
+    assert!(status["attention"].to_string().contains("w1 unreachable for"), "{status}");
+    worker.start();
+    until("the file is confirmed", || holders().contains("digest matches").then_some(()));
+}

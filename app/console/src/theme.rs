@@ -171,6 +171,7 @@ pub mod symbol {
     pub const GOOD: &str = "●";
     /// Marks a value that was copied to a Docker Swarm. We have only Docker's word for it, and cannot verify the copy.
     pub const UNVERIFIED: &str = "□";
+    pub const UNKNOWN: &str = "?";
     pub const WAITING: &str = "○";
     pub const UNDER_WAY: &str = "◐";
     pub const BAD: &str = "✕";

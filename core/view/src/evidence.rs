@@ -1,5 +1,10 @@
 //! Defines how well a claim is known, such as "this file is erased" or "no program uses this key".
 
+use wardroom_api::ClusterView;
+use wardroom_api::v1::{FileRecord, FileRecordState};
+
+use crate::members;
+
 /// What the cluster knows about a claim. The variants are ordered from the strongest to the weakest.
 ///
 /// Only a confirmed claim may be counted as done, drawn in green or called closed. Silence confirms nothing.
@@ -19,6 +24,26 @@ impl Evidence {
         parts.into_iter().max().unwrap_or(Self::Confirmed)
     }
 
+    /// The evidence that a file is in the state that its record names, and is not about to change. The view must
+    /// contain the nodes.
+    pub fn of_file(view: &ClusterView, file: &FileRecord) -> Self {
+        Self::of_last_report(file, is_responding(view, &file.node_id))
+    }
+
+    /// Like [`Self::of_file`], for a caller that tracks whether the file's worker is responding.
+    pub(crate) fn of_last_report(file: &FileRecord, is_responding: bool) -> Self {
+        if file.state() == FileRecordState::Erased && !file.erasure_pending {
+            // An erasure stays true, whatever happens to the worker afterwards.
+            Self::Confirmed
+        } else if file.never_confirmed || !is_responding {
+            Self::Unknown
+        } else if file.erasure_pending || file.state() == FileRecordState::Pending {
+            Self::UnderWay
+        } else {
+            Self::Confirmed
+        }
+    }
+
     pub fn is_confirmed(self) -> bool {
         self == Self::Confirmed
     }
@@ -31,4 +56,14 @@ impl Evidence {
             Self::Unknown => "unknown",
         }
     }
+}
+
+/// Whether the node can confirm anything at present.
+pub fn is_responding(view: &ClusterView, node_id: &str) -> bool {
+    view.nodes.get(node_id).is_some_and(|node| !members::is_node_unreachable(view, node))
+}
+
+/// Whether the worker had the file when it last reported on it. That is false for a file that was only sent.
+pub fn was_held(file: &FileRecord) -> bool {
+    file.state() == FileRecordState::Present || (file.erasure_pending && file.state() != FileRecordState::Pending)
 }

@@ -1,7 +1,7 @@
 //! Answers questions about nodes, operators and join tokens, such as a node's role and whether it is reachable.
 
 use wardroom_api::v1::{JoinTokenInfo, Node, NodeState, Operator, OperatorRole, Role, Task, TaskState};
-use wardroom_api::{ClusterView, Labeled, RaftRole};
+use wardroom_api::{ClusterView, Labeled, NodeMessage, RaftRole};
 
 use crate::managers;
 
@@ -79,6 +79,12 @@ pub fn is_down(node: &Node) -> bool {
     node.state() == NodeState::Down
 }
 
+/// Whether the leader has lost its connection to the worker, but has not marked it as down yet.
+pub fn is_disconnected(node: &Node) -> bool {
+    node.state() == NodeState::Unknown
+        && matches!(NodeMessage::parse(&node.message), Some(NodeMessage::NotReported | NodeMessage::Disconnected))
+}
+
 /// Whether the task has not ended and its node is down, so that nobody knows whether it still runs.
 pub fn is_task_unreachable(view: &ClusterView, task: &Task) -> bool {
     task.state() <= TaskState::Running && view.nodes.get(&task.node_id).is_some_and(is_down)
@@ -96,7 +102,7 @@ pub fn is_unreachable_runner(node: &Node) -> bool {
 
 /// Whether the node is unreachable, either as a manager or as a worker.
 pub fn is_node_unreachable(view: &ClusterView, node: &Node) -> bool {
-    is_down(node) || view.unreachable_managers.contains_key(&node.id)
+    is_down(node) || is_disconnected(node) || view.unreachable_managers.contains_key(&node.id)
 }
 
 /// The age, expiry date and usage of the join token for a role. The token itself is never part of a view.

@@ -6,22 +6,29 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    Change, FileRecord, FileRecordState, Kind, NodeState, ObjectKey, Rotation, RotationPhase, Secret, Service,
-    VersionState, WatchMessage, change, watch_message,
+    Change, FileRecord, FileRecordState, Kind, ObjectKey, Rotation, RotationPhase, Secret, Service, VersionState,
+    WatchMessage, change, watch_message,
 };
 
+use crate::evidence::{self, Evidence};
 use crate::secrets::{self, SecretState};
-use crate::{credentials, grants, old_values, rotations};
+use crate::{credentials, grants, members, old_values, rotations};
 
-/// Counts the secret files that workers have or should have, by state.
+/// Counts the secret files that workers have or should have, by state. Each file is in one category.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FileCounts {
     /// The number of files whose delivery is verified.
     pub verified: usize,
-    /// The number of secret files whose delivery to a task is not verified, other than those that should be erased.
+    /// The number of files that a worker has, but that are not verified or are being replaced.
     pub waiting: usize,
-    /// The number of files that should be erased, but whose erasure is not confirmed yet.
+    /// The number of files that should be erased, but whose erasure a responding worker has not confirmed yet.
     pub erasure_pending: usize,
+    /// The number of files that were sent to a responding worker, which has not written them yet.
+    pub sent: usize,
+    /// The number of files that an unreachable worker had when it last reported.
+    pub unknown: usize,
+    /// The number of files that are assigned to an unreachable worker, which has never confirmed them.
+    pub unanswered: usize,
 }
 
 impl FileCounts {
@@ -29,9 +36,14 @@ impl FileCounts {
     ///
     /// Pass true for `is_still_needed` if a running rotation keeps this old file in use until the new version is
     /// verified. The file is then not counted as waiting for erasure.
-    fn single(file_record: &FileRecord, is_still_needed: bool) -> Self {
-        if file_record.erasure_pending && !is_still_needed {
+    fn single(file_record: &FileRecord, evidence: Evidence, is_still_needed: bool) -> Self {
+        let was_held = evidence::was_held(file_record);
+        if evidence == Evidence::Unknown {
+            Self { unknown: was_held.into(), unanswered: (!was_held).into(), ..Self::default() }
+        } else if file_record.erasure_pending && !is_still_needed {
             Self { erasure_pending: 1, ..Self::default() }
+        } else if !was_held {
+            Self { sent: 1, ..Self::default() }
         } else if secrets::is_verified_delivery(file_record) {
             Self { verified: 1, ..Self::default() }
         } else {
@@ -39,8 +51,14 @@ impl FileCounts {
         }
     }
 
+    /// The number of files that workers had when they last reported.
+    pub fn held(self) -> usize {
+        self.verified + self.waiting + self.erasure_pending + self.unknown
+    }
+
+    /// The number of files that workers may have, including those that were only sent.
     pub fn total(self) -> usize {
-        self.verified + self.waiting + self.erasure_pending
+        self.held() + self.sent + self.unanswered
     }
 
     fn are_all_verified(self) -> bool {
@@ -53,6 +71,9 @@ impl FileCounts {
             verified: self.verified + other.verified,
             waiting: self.waiting + other.waiting,
             erasure_pending: self.erasure_pending + other.erasure_pending,
+            sent: self.sent + other.sent,
+            unknown: self.unknown + other.unknown,
+            unanswered: self.unanswered + other.unanswered,
         }
     }
 
@@ -62,6 +83,9 @@ impl FileCounts {
             verified: self.verified - other.verified,
             waiting: self.waiting - other.waiting,
             erasure_pending: self.erasure_pending - other.erasure_pending,
+            sent: self.sent - other.sent,
+            unknown: self.unknown - other.unknown,
+            unanswered: self.unanswered - other.unanswered,
         }
     }
 
@@ -101,6 +125,8 @@ pub struct SecretIndex {
     entries: BTreeMap<String, SecretEntry>,
     /// The number of secret files on each node, by node id.
     files_by_node: BTreeMap<String, FileCounts>,
+    /// The ids of the nodes whose files are counted as unknown.
+    unreachable_nodes: BTreeSet<String>,
     /// The number of secret files in the whole cluster.
     pub total_files: FileCounts,
     /// The ids of the secrets in each state.
@@ -130,7 +156,7 @@ pub struct SecretIndex {
 impl SecretIndex {
     /// Builds the index from all objects of the view.
     pub fn build(view: &ClusterView, now_ms: i64) -> Self {
-        let mut index = Self::default();
+        let mut index = Self { unreachable_nodes: unreachable_nodes(view), ..Self::default() };
         for service in view.services.values() {
             index.update_grants(service, Operation::Add);
         }
@@ -219,13 +245,30 @@ impl SecretIndex {
         }
     }
 
+    fn evidence(&self, file_record: &FileRecord) -> Evidence {
+        Evidence::of_last_report(file_record, !self.unreachable_nodes.contains(&file_record.node_id))
+    }
+
+    /// Counts the files of the nodes again that have become unreachable or have come back.
+    fn update_unreachable_nodes(&mut self, view: &ClusterView) {
+        let unreachable = unreachable_nodes(view);
+        let files = unreachable
+            .symmetric_difference(&self.unreachable_nodes)
+            .flat_map(|node_id| secrets::file_records_of_node(view, node_id))
+            .map(|file_record| (Kind::FileRecord, file_record.id()))
+            .collect();
+        self.update_objects(view, &files, Operation::Remove);
+        self.unreachable_nodes = unreachable;
+        self.update_objects(view, &files, Operation::Add);
+    }
+
     /// Adds a file to the counts, or removes it from them. A file whose erasure is confirmed is not counted.
     fn update_file_record(&mut self, key: &str, file_record: &FileRecord, operation: Operation) {
         if !file_record.erasure_pending && file_record.state() == FileRecordState::Erased {
             return;
         }
         // `update_rotation_and_erasures` counts the file again if a rotation still needs it.
-        let mut counts = FileCounts::single(file_record, false);
+        let mut counts = FileCounts::single(file_record, self.evidence(file_record), false);
         match operation {
             Operation::Add => {
                 if file_record.erasure_pending {
@@ -299,7 +342,11 @@ impl SecretIndex {
         let needed_version = latest_rotation.and_then(|rotation| version_still_needed(view, rotation));
         for (key, counts) in &mut pending_erasures {
             let Some(file_record) = view.file_records.get(key) else { continue };
-            let new_counts = FileCounts::single(file_record, needed_version == Some(file_record.version));
+            let new_counts = FileCounts::single(
+                file_record,
+                self.evidence(file_record),
+                needed_version == Some(file_record.version),
+            );
             self.recount_file(file_record, *counts, new_counts);
             *counts = new_counts;
         }
@@ -308,6 +355,7 @@ impl SecretIndex {
 
     /// Recomputes the states of the secrets that messages have changed or whose timer has expired. Returns their ids.
     pub fn refresh(&mut self, view: &ClusterView, now_ms: i64) -> BTreeSet<String> {
+        self.update_unreachable_nodes(view);
         // `split_off` leaves the expired timers in `self.timers`. The empty id sorts before all real ones.
         let future_timers = self.timers.split_off(&(now_ms.saturating_add(1), String::new()));
         let expired_timers = std::mem::replace(&mut self.timers, future_timers);
@@ -428,14 +476,8 @@ impl SecretIndex {
         self.files_by_node.get(node_id).copied().unwrap_or_default()
     }
 
-    /// Counts the files on the nodes that are not ready. This is what those nodes reported last, so it may be outdated.
-    pub fn files_on_unreachable_nodes(&self, view: &ClusterView) -> FileCounts {
-        let unreachable_nodes = view.nodes.values().filter(|node| node.state() != NodeState::Ready);
-        unreachable_nodes.fold(FileCounts::default(), |total, node| total.plus(self.files_of_node(&node.id)))
-    }
-
     /// The files of a secret that should be erased, but whose erasure the workers have not confirmed. Files that a
-    /// running rotation still needs are left out.
+    /// running rotation still needs on a responding worker are left out.
     pub fn pending_erasures<'a>(
         &'a self,
         view: &'a ClusterView,
@@ -446,12 +488,16 @@ impl SecretIndex {
             Some(entry) => &entry.pending_erasures,
             None => &EMPTY,
         };
-        // Each entry counts a single file. Its `erasure_pending` is 0 while a rotation still needs that file.
+        // Each entry counts a single file. It counts as waiting or sent while a rotation still needs that file.
         pending_erasures
             .iter()
-            .filter(|(_, counts)| counts.erasure_pending > 0)
+            .filter(|(_, counts)| counts.waiting + counts.sent == 0)
             .filter_map(|(key, _)| view.file_records.get(key))
     }
+}
+
+fn unreachable_nodes(view: &ClusterView) -> BTreeSet<String> {
+    view.nodes.values().filter(|node| members::is_node_unreachable(view, node)).map(|node| node.id.clone()).collect()
 }
 
 /// The key of the object that a change adds, replaces or removes.
@@ -500,7 +546,7 @@ fn set_membership(set: &mut BTreeSet<String>, item: &str, is_member: bool) {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{Changes, Grant, Object, Rotation, ServiceSpec, Version};
+    use wardroom_api::v1::{Changes, Grant, Node, NodeState, Object, Rotation, ServiceSpec, Version};
 
     use super::*;
     use crate::testing;
@@ -512,6 +558,10 @@ mod tests {
         let version = u32::try_from(pick(3, 2)).unwrap_or(0) + 1;
         let is_even = pick(6, 2) == 0;
         let object: Object = match pick(12, 4) {
+            _ if pick(768, 5) == 0 => {
+                let state = if is_even { NodeState::Ready } else { NodeState::Down };
+                Node { id: format!("n{}", pick(48, 2)), state: state.into(), ..Node::default() }.into()
+            }
             0 => {
                 let state = if is_even { VersionState::Current } else { VersionState::Destroyed };
                 let versions = vec![Version { created_at_ms: 5, ..testing::version(1, state) }];

@@ -6,7 +6,7 @@ use wardroom_api::v1::{
 };
 use wardroom_api::{ClusterView, Grouped};
 
-use crate::{Backend, Capabilities, format, grants, time};
+use crate::{Backend, Capabilities, evidence, format, grants, time};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SecretState {
@@ -268,7 +268,7 @@ pub fn is_grant_delivered(view: &ClusterView, service: &Service, grant: &Grant) 
     }
     active_tasks.all(|task| {
         let file = task.files.iter().find(|file| grants::is_file_of(grant, file));
-        file.is_some_and(|file| is_verified(view, task, file))
+        evidence::is_responding(view, &task.node_id) && file.is_some_and(|file| is_verified(view, task, file))
     })
 }
 

@@ -101,7 +101,7 @@ pub const SUBJECTS: &[Subject] = &[
             ("size", secret_size),
             ("values", stored_value_count),
             ("files", |source, name| number(file_counts(source, name).verified)),
-            ("erasing", |source, name| number(file_counts(source, name).erasure_pending)),
+            ("erasing", pending_erasure_count),
             ("rotation", rotation_phase),
         ],
     },
@@ -250,6 +250,11 @@ fn node_state(source: &FactSource<'_>, name: &str) -> Value {
 
 fn node_availability(source: &FactSource<'_>, name: &str) -> Value {
     text_or_missing(find_node(source, name).map(|node| node.availability().label()))
+}
+
+fn pending_erasure_count(source: &FactSource<'_>, name: &str) -> Value {
+    let Some(secret) = source.view.secret_named(name) else { return number(0) };
+    number(source.states.pending_erasures(source.view, &secret.id).count())
 }
 
 fn node_file_count(source: &FactSource<'_>, name: &str) -> Value {

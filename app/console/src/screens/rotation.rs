@@ -341,7 +341,7 @@ fn draw_task_strips(
             None => dim(" "),
         },
         urgency: &|task_id| match by_id.get(task_id) {
-            Some((_, TaskProgress::Failed)) => Some(Urgency::High),
+            Some((_, TaskProgress::Failed | TaskProgress::Unknown)) => Some(Urgency::High),
             Some((_, TaskProgress::Changing)) => Some(Urgency::Low),
             _ => None,
         },
@@ -356,7 +356,13 @@ fn draw_task_strips(
 /// Returns the legend for the task symbols of a rotation. It explains only the symbols that occur.
 fn strips_legend(rotation: &Rotation, tasks: &[(&Task, TaskProgress)]) -> Text {
     let mut legend = heading("TASKS   ");
-    for progress in [TaskProgress::Updated, TaskProgress::Changing, TaskProgress::NotStarted, TaskProgress::Failed] {
+    for progress in [
+        TaskProgress::Updated,
+        TaskProgress::Changing,
+        TaskProgress::NotStarted,
+        TaskProgress::Unknown,
+        TaskProgress::Failed,
+    ] {
         if tasks.iter().any(|(_, task_progress)| *task_progress == progress) {
             legend = legend + progress_symbol(progress) + dim(format!(" {}   ", progress_label(rotation, progress)));
         }
@@ -378,6 +384,7 @@ fn task_note(model: &Model, rotation: &Rotation, task: &Task, progress: TaskProg
     let tone = match progress {
         TaskProgress::Changing => Tone::Accent,
         TaskProgress::Failed => Tone::Bad,
+        TaskProgress::Unknown => Tone::Warning,
         TaskProgress::Updated | TaskProgress::NotStarted => Tone::Dim,
     };
     styled(text, tone)

@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, Secret};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{self, Copies, ErasureStatus};
-use wardroom_view::{credentials, format, rotations, secrets, time};
+use wardroom_view::{credentials, evidence, format, rotations, secrets, time};
 
 use super::charts::axis;
 use super::parts::layout::{
@@ -20,6 +20,7 @@ use super::{Canvas, map};
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
 use crate::operations::catalog::{edit_config, unconfirmed_copies};
+use crate::rows::lists::cluster::files::describe_counts;
 use crate::rows::lists::secrets::readers;
 use crate::rows::lists::secrets::versions::{copies_table, history_table, lifetime, pinned_by, versions_table};
 use crate::rows::lists::services::grants::people;
@@ -215,19 +216,17 @@ fn properties(model: &Model, secret: &Secret) -> Vec<String> {
 /// Names the workers that still have to erase files of the secret, or else counts its files in memory.
 fn files_note(model: &Model, secret: &Secret) -> Text {
     let files = model.states.files_of_secret(&secret.id);
-    if files.erasure_pending > 0 {
+    let pending: Vec<_> =
+        model.states.pending_erasures(&model.cluster, &secret.id).filter(|file| evidence::was_held(file)).collect();
+    if !pending.is_empty() {
         // Name the workers here, because these files usually belong to tasks that have ended, which the list does not
         // show.
-        let pending = model.states.pending_erasures(&model.cluster, &secret.id);
-        let workers: BTreeSet<String> = pending.map(|file| model.cluster.hostname(&file.node_id).to_owned()).collect();
+        let workers: BTreeSet<String> =
+            pending.iter().map(|file| model.cluster.hostname(&file.node_id).to_owned()).collect();
         let workers = copies::abbreviated_list(&Vec::from_iter(workers));
-        return bad(format!("{} {} to erase on {workers}", symbol::BAD, format::count(files.erasure_pending, "file")));
+        return bad(format!("{} {} to erase on {workers}", symbol::BAD, format::count(pending.len(), "file")));
     }
-    if files.total() == 0 {
-        Text::default()
-    } else {
-        dim(format!("{} in memory", format::count(files.total(), "file")))
-    }
+    if files.total() == 0 { Text::default() } else { dim(describe_counts(files)) }
 }
 
 /// Draws the newest versions on their time line. Returns the area below.

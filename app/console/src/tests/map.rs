@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    Change, Changes, FileRecord, FileRecordState, Node, NodeState, Object, Role, Task, change, watch_message,
+    Change, Changes, FileRecord, FileRecordState, Node, NodeState, Object, Role, Task, TaskState, change, watch_message,
 };
 
 use super::fixture::cluster;
@@ -134,6 +134,39 @@ fn only_the_workers_with_the_selected_secret_are_lit() {
 fn a_file_on_an_unreachable_worker_is_not_drawn_as_verified() {
     let mut play = showing((120, 40), with_workers(4));
     play.select("session_seed").shows("session_seed      ***?");
+}
+
+#[test]
+fn an_unreachable_worker_is_shown_with_the_version_that_it_has_confirmed() {
+    let mut play = showing((200, 60), with_workers(4));
+    let old = FileRecord { erasure_pending: true, ..file_record(&play, "api.4", "session_seed") };
+    let sent = FileRecord { version: 77, state: FileRecordState::Pending.into(), verified: false, ..old.clone() };
+    put(&mut play, old);
+    put(&mut play, sent);
+    let task = play.model.cluster.tasks["t-api.4"].clone();
+    put(&mut play, Task { state: TaskState::Orphaned.into(), ..task });
+    after(&mut play, 5_000);
+    play.select("session_seed").shows("session_seed is in 4 files (1 unknown)");
+    play.hides("v77");
+    play.hides("exited");
+    play.shows("api.4 may still use 2 secrets; 2 files cannot be revoked");
+}
+
+#[test]
+fn a_file_that_was_only_sent_is_not_counted_as_in_memory() {
+    let mut play = showing((200, 60), cluster());
+    let file = file_record(&play, "api.2", "session_seed");
+    let held = play.model.states.files_of_node("id-wrk-1").total();
+    put(&mut play, FileRecord { target: "new".into(), state: FileRecordState::Pending.into(), ..file });
+    play.select("session_seed").shows("session_seed is in 3 files on");
+    play.shows(&format!("{held} files in memory, 1 under way"));
+
+    let worker = play.model.cluster.nodes["id-wrk-1"].clone();
+    let message = wardroom_api::NodeMessage::Disconnected.to_string();
+    put(&mut play, Node { state: NodeState::Unknown.into(), message, ..worker });
+    assert!(after(&mut play, 5_000).contains("wrk-1 unreachable for"), "{}", play.screen());
+    play.hides("receiving");
+    assert_eq!(play.model.states.total_files.unknown, held);
 }
 
 #[test]

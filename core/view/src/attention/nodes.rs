@@ -1,50 +1,63 @@
-//! Reports nodes that are down.
+//! Reports nodes that are down or disconnected.
 
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::Node;
+use wardroom_api::v1::{FileRecord, Node};
 
 use super::{About, Check, Findings, Severity};
-use crate::{format, keys, members, secrets, time};
+use crate::evidence::{self, Evidence};
+use crate::{copies, format, keys, members, secrets, time};
 
 pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
-    for node in view.nodes.values().filter(|node| members::is_down(node) && !members::is_unreachable_runner(node)) {
-        let pending_erasures =
-            secrets::file_records_of_node(view, &node.id).filter(|file| file.erasure_pending).count();
+    for node in view.nodes.values().filter(|node| !node.runner) {
+        let (severity, state) = if members::is_down(node) {
+            (Severity::Failure, "down")
+        } else if members::is_disconnected(node) {
+            (Severity::Warning, "unreachable")
+        } else {
+            continue;
+        };
         // A node that has left the cluster is reported only as long as it has unconfirmed erasures.
-        if node.has_left() && pending_erasures == 0 {
+        if node.has_left() && !secrets::file_records_of_node(view, &node.id).any(|file| file.erasure_pending) {
             continue;
         }
 
-        let what = format!("{} down for {}", format::node_name(view, node), time::age(now_ms, node.state_since_ms));
+        let what = format!("{} {state} for {}", format::node_name(view, node), time::age(now_ms, node.state_since_ms));
         // The command uses the id, because another node may take over the hostname before the user runs it.
         let command = format!("wardroom node ps {}", node.id);
         findings
-            .add(Severity::Failure, Check::NodeDown.finding_name(&node.hostname), what, About::Node(node.id.clone()))
-            .why(describe_down_node(view, node, pending_erasures))
+            .add(severity, Check::NodeDown.finding_name(&node.hostname), what, About::Node(node.id.clone()))
+            .why(describe_last_known_state(view, node))
             .command(command);
     }
 }
 
-/// Describes why the node is down, how many secrets it may still have, and which files cannot be revoked meanwhile.
-fn describe_down_node(view: &ClusterView, node: &Node, pending_erasures: usize) -> String {
-    let secret_ids: BTreeSet<&str> = secrets::file_records_of_node(view, &node.id)
-        .filter(|file| secrets::may_be_in_memory(file))
-        .map(|file| file.secret_id.as_str())
-        .collect();
-    let mut text = format!("last known holder of {}", format::count(secret_ids.len(), "secret"));
-    if pending_erasures > 0 {
-        text = format!("{text}, {} not confirmed", format::count(pending_erasures, "erasure"));
-    }
+/// Says which tasks had secrets when the node last reported, what it has not confirmed, and why it is unreachable.
+fn describe_last_known_state(view: &ClusterView, node: &Node) -> String {
+    let (held, sent): (Vec<&FileRecord>, Vec<&FileRecord>) = secrets::file_records_of_node(view, &node.id)
+        .filter(|file| !Evidence::of_file(view, file).is_confirmed())
+        .partition(|file| evidence::was_held(file));
 
-    let active_tasks = view.tasks_on_node(&node.id).filter(|task| format::is_active(task)).count();
-    if active_tasks > 0 {
+    let mut parts = Vec::new();
+    if held.is_empty() {
+        parts.push("it had no secrets when it last reported".to_owned());
+    } else {
+        // Tasks that were replaced elsewhere count too, because the node has not confirmed that they have stopped.
+        let tasks: BTreeSet<String> = held.iter().map(|file| format::with_hostnames(view, &file.task_name)).collect();
+        let tasks = copies::abbreviated_list(&Vec::from_iter(tasks));
+        let secret_ids: BTreeSet<&String> = held.iter().map(|file| &file.secret_id).collect();
+        parts.push(format!("{tasks} may still use {}", format::count(secret_ids.len(), "secret")));
+
         let needs_unlock_key = keys::of_manager(view, &node.id).is_some_and(|keys| keys.needs_unlock_key());
         let condition = if needs_unlock_key { "the node is back and unlocked" } else { "the node is back" };
-        let tasks = format::count(active_tasks, "task");
-        text = format!("{text}; the files of its {tasks} cannot be revoked until {condition}");
+        parts.push(format!("{} cannot be revoked until {condition}", format::count(held.len(), "file")));
     }
-
-    if node.message.is_empty() { text } else { format!("{}; {text}", node.message) }
+    if !sent.is_empty() {
+        parts.push(format!("the delivery of {} is not confirmed", format::count(sent.len(), "file")));
+    }
+    if !node.message.is_empty() {
+        parts.push(node.message.clone());
+    }
+    parts.join("; ")
 }

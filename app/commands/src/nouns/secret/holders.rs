@@ -6,6 +6,7 @@ use wardroom_api::audit::{DOCKER_SWARM, Receipt};
 use wardroom_api::v1::{self};
 use wardroom_api::{ClusterView, Labeled};
 use wardroom_view::copies::{self, swarm};
+use wardroom_view::evidence::{self, Evidence};
 
 use crate::output::{Table, natural_order};
 use crate::{object, time};
@@ -25,7 +26,8 @@ pub fn sorted(mut file_records: Vec<v1::FileRecord>, view: &ClusterView) -> Vec<
 /// Builds the JSON of `secret holders`, with one object for each file.
 ///
 /// `node` is a hostname, and `since` and `read_at` are RFC 3339 times. `state` is `present`, `erased`, `failed` or
-/// `pending`. `read` is null if the worker can't detect reads.
+/// `pending`, as last reported, and `evidence` says how well that is known now.
+/// `read` is null if the worker can't detect reads.
 pub fn json(secret: &v1::Secret, file_records: &[v1::FileRecord], view: &ClusterView) -> Value {
     file_records
         .iter()
@@ -41,6 +43,7 @@ pub fn json(secret: &v1::Secret, file_records: &[v1::FileRecord], view: &Cluster
                 version_name: version_name(secret, file_record.version),
                 target: target(file_record),
                 state: file_record.state().label(),
+                evidence: Evidence::of_file(view, file_record).text(),
                 since: time::rfc3339(file_record.since_ms),
                 proven: file_record.verified,
                 owed: file_record.erasure_pending,
@@ -64,14 +67,20 @@ pub fn table(file_records: &[v1::FileRecord], view: &ClusterView, now_ms: i64) -
             }
             continue;
         }
+        let is_unreachable = !file_record.never_confirmed && Evidence::of_file(view, file_record) == Evidence::Unknown;
+        let (state, receipt) = if is_unreachable {
+            ("unknown", last_receipt(file_record))
+        } else {
+            (state(file_record), receipt(file_record))
+        };
         table.row([
             copies::hostname(view, file_record),
             task_name(file_record),
             &format!("v{}", file_record.version),
             target(file_record),
-            state(file_record),
+            state,
             &time::ago(file_record.since_ms, now_ms),
-            &receipt(file_record),
+            &receipt,
             &read_text(file_record, now_ms),
         ]);
     }
@@ -160,6 +169,13 @@ fn receipt(file_record: &v1::FileRecord) -> String {
         Some(label) => format!("{label} ({message})"),
         None => message.clone(),
     }
+}
+
+/// Returns the text of the RECEIPT column for a file on an unreachable worker.
+fn last_receipt(file_record: &v1::FileRecord) -> String {
+    let delivery = if evidence::was_held(file_record) { "had it" } else { "delivery not confirmed" };
+    let erasure = if file_record.erasure_pending { ", erasure not confirmed" } else { "" };
+    format!("node unreachable: {delivery}{erasure}")
 }
 
 /// Summarizes what the worker has confirmed about writing or erasing a secret's file. Returns `None` for a failed
@@ -270,6 +286,23 @@ mod tests {
         assert_eq!(row["state"], "present");
         assert_eq!(row["since"], "2026-01-02T03:04:05.595Z");
         assert_eq!(row["proven"], true);
+    }
+
+    #[test]
+    fn only_an_erasure_stays_confirmed_without_its_worker() {
+        use v1::FileRecordState::{Erased, Pending, Present};
+        let mut view = workers();
+        view.nodes.get_mut("n2").unwrap().set_state(v1::NodeState::Down);
+        for (node, expected) in [
+            ("n1", ["under way", "confirmed", "confirmed"]),
+            ("n2", ["unknown", "unknown", "confirmed"]),
+            ("removed", ["unknown", "unknown", "confirmed"]),
+        ] {
+            let list =
+                json(&secret(), &[Pending, Present, Erased].map(|state| file_record(node, "web.1", 1, state)), &view);
+            assert_eq!([0, 1, 2].map(|row| list[row]["evidence"].clone()), expected, "{node}");
+            assert_eq!(list[1]["state"], "present");
+        }
     }
 
     #[test]

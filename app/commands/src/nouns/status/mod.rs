@@ -18,6 +18,7 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_spec::enum_names;
 use wardroom_view::attention::Severity;
 use wardroom_view::attention::{self, ClusterFinding};
+use wardroom_view::evidence::Evidence;
 use wardroom_view::managers::Quorum;
 use wardroom_view::secret_index::SecretIndex;
 use wardroom_view::{copies, members, rotations};
@@ -189,12 +190,12 @@ fn secrets_text(view: &ClusterView) -> String {
 /// Describes the secret files in the workers' memory, of which there are `files` in total.
 fn files_text(view: &ClusterView, files: usize) -> String {
     let text = format!("{} in workers' memory", enum_names::count(files, "file"));
-    let unreachable = present_files(view).filter(|file| !is_node_ready(view, &file.node_id)).count();
+    let unreachable = unknown_file_count(view);
     if unreachable == 0 { text } else { format!("{text}, {unreachable} of them on unreachable nodes") }
 }
 
-fn is_node_ready(view: &ClusterView, node_id: &str) -> bool {
-    view.nodes.get(node_id).is_some_and(|node| node.state() == NodeState::Ready)
+fn unknown_file_count(view: &ClusterView) -> usize {
+    present_files(view).filter(|file| Evidence::of_file(view, file) == Evidence::Unknown).count()
 }
 
 fn cluster_json(cluster: &v1::Cluster) -> Value {
@@ -216,6 +217,7 @@ fn summary_json(status: &v1::StatusResponse, view: &ClusterView, client: &Client
     document["services"] = view.services.len().into();
     document["tasks_running"] = running_tasks.into();
     document["files_held"] = files.into();
+    document["files_unknown"] = unknown_file_count(view).into();
     document
 }
 

@@ -9,7 +9,7 @@ use wardroom_spec::config_name::display_name;
 use wardroom_view::history::index;
 use wardroom_view::managers::{Quorum, is_learner};
 use wardroom_view::order::Natural;
-use wardroom_view::{Capabilities, format, members, secrets};
+use wardroom_view::{Capabilities, evidence, format, members, secrets};
 
 use super::axis;
 use crate::model::{ListId, Model};
@@ -166,18 +166,15 @@ fn task_rows(model: &Model, mut tasks: Vec<&Task>, area: Rect) -> Vec<Vec<Text>>
 /// there are more than `max_rows`, the last row says how many are omitted.
 fn pending_erasure_rows(model: &Model, node: &Node, max_rows: usize) -> Vec<Vec<Text>> {
     let view = &model.cluster;
-    if model.states.files_of_node(&node.id).erasure_pending == 0 {
-        return Vec::new();
-    }
     let pending: Vec<&FileRecord> = secrets::file_records_of_node(view, &node.id)
-        .filter(|record| record.erasure_pending && secrets::may_be_in_memory(record))
+        .filter(|record| record.erasure_pending && evidence::was_held(record))
         .filter(|record| !view.tasks.get(&record.task_id).is_some_and(format::is_active))
         .collect();
     let (visible_records, hidden_records) = pending.split_at(rows_that_fit(pending.len(), max_rows));
 
     let mut rows = Vec::new();
     for file_record in visible_records {
-        rows.push(file_cells(&File { file_record, state: FileState::MustBeErased }));
+        rows.push(file_cells(&File { file_record, state: FileState::of(view, file_record) }));
     }
     if !hidden_records.is_empty() {
         rows.push(vec![bad(format!("  {} to be erased", format::count(hidden_records.len(), "more file")))]);
@@ -204,6 +201,8 @@ fn task_name(model: &Model, task: &Task, width: usize) -> Text {
 fn file_cells(file: &File<'_>) -> Vec<Text> {
     let remark = match file.state {
         FileState::MustBeErased => bad("must be erased"),
+        FileState::Unknown if file.file_record.erasure_pending => bad("must be erased"),
+        FileState::Unanswered => dim("never confirmed"),
         FileState::Failed => bad(&file.file_record.message),
         _ => Text::default(),
     };
@@ -226,7 +225,7 @@ fn consequences_of_loss(model: &Model, node: &Node) -> Vec<Text> {
     if files.total() == 0 {
         lines.push(good(symbol::GOOD) + plain(" it has no secrets in memory"));
     } else {
-        let verb = if members::is_node_unreachable(&model.cluster, node) { "may have" } else { "has" };
+        let verb = if files.sent + files.unknown + files.unanswered > 0 { "may have" } else { "has" };
         let file_count = format::count(files.total(), "file");
         lines.push(warning(symbol::WARNING) + plain(format!(" it {verb} {file_count}: rotate those secrets")));
     }

@@ -203,11 +203,11 @@ fn check_lines(model: &Model) -> Vec<CheckLine> {
 
 /// Says how many files are on unreachable workers, or else how many are verified. `None` if there are no files.
 fn files_check(model: &Model) -> Option<CheckLine> {
-    let total = model.states.total_files.total();
-    let unreachable_count = model.states.files_on_unreachable_nodes(&model.cluster).total();
+    let total = model.states.total_files.held();
+    let unreachable_count = model.states.total_files.unknown;
     if unreachable_count > 0 {
         return Some(CheckLine {
-            text: warning(symbol::WAITING) + plain(" files are on unreachable workers"),
+            text: warning(symbol::UNKNOWN) + plain(" files are on unreachable workers"),
             figure: format!("{} of {}", format::number(unreachable_count), format::number(total)),
         });
     }

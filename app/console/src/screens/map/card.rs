@@ -4,7 +4,7 @@ use ratatui::layout::Rect;
 use wardroom_api::Labeled;
 use wardroom_api::v1::{Availability, Node, NodeState, Reading, Task, TaskState};
 use wardroom_spec::config_name::display_name;
-use wardroom_view::{format, members, secrets, time};
+use wardroom_view::{format, time};
 
 use super::DrawContext;
 use crate::model::ListId;
@@ -125,7 +125,7 @@ pub fn draw(
         && !needs_all_tasks
         && !tasks.is_empty()
     {
-        tasks.retain(|task| task.is_highlighted || unusual_task_state(context, task).is_some());
+        tasks.retain(|task| task.is_highlighted || unusual_task_state(context, node, task).is_some());
         // The last line now counts the files that are left out. The summary is shown only if no task is listed.
         empty_message = last_line;
         last_line = other_files_note(context, distribution, node);
@@ -161,8 +161,8 @@ fn draw_frame(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, no
 /// Returns a note such as `4 other files`, which counts the worker's files of secrets other than the selected one.
 pub fn other_files_note(context: &DrawContext<'_>, distribution: &Distribution<'_>, node: &Node) -> Text {
     let states = &context.model.states;
-    let selected_count = states.files_of_secret_on_node(&distribution.secret.id, &node.id).total();
-    match states.files_of_node(&node.id).total() - selected_count {
+    let selected_count = states.files_of_secret_on_node(&distribution.secret.id, &node.id).held();
+    match states.files_of_node(&node.id).held() - selected_count {
         0 => dim("no other files"),
         count => dim(format::count(count, "other file")),
     }
@@ -185,12 +185,17 @@ fn draw_tasks(
         Some(id) if has_focus => tasks.iter().position(|task| task.id == id),
         _ => None,
     };
-    let lines = match detailed_lines(context, node, tasks, area, listed_files) {
+    let mut lines = match detailed_lines(context, node, tasks, area, listed_files) {
         Some(lines) => lines,
         None => compact_lines(context, node, tasks, area, selected_index),
     };
 
     let is_unreachable = context.is_unreachable(node);
+    if model.states.files_of_node(&node.id).unknown > 0 {
+        let left = first_that_fits([dim("they may still run")], content_width(area).saturating_sub(MARGIN).into())
+            .unwrap_or_default();
+        lines.push(Line { left, right: Text::default(), tint: None, task_index: None });
+    }
     let x = area.x + MARGIN;
     let mut task_of_line = Vec::new();
     let mut current_task = None;
@@ -312,24 +317,23 @@ fn summary(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
     let model = context.model;
     if context.is_unreachable(node) {
         let mut wordings = Vec::new();
-        if node.state() == NodeState::Down && node.state_since_ms > 0 {
+        if node.state() != NodeState::Ready && node.state_since_ms > 0 {
             wordings.push(format!("unreachable for {}", time::age(model.now_ms, node.state_since_ms)));
         }
         wordings.push("unreachable".to_owned());
         return first_that_fits(wordings.into_iter().map(bad), width.into()).unwrap_or_default();
     }
 
-    let file_count = model.states.files_of_node(&node.id).total();
+    let counts = model.states.files_of_node(&node.id);
     let wordings = if let Some(distribution) = &context.selected_secret_files
         && !distribution.is_on(&node.id)
     {
         let verb = if distribution.was_erased_on(&model.cluster, &node.id) { "has erased" } else { "does not have" };
         vec![format!("{verb} {}", display_name(&distribution.secret.name)), format!("{verb} it"), "no copy".to_owned()]
-    } else if file_count == 0 {
+    } else if counts.total() == 0 {
         vec!["no secrets in memory".to_owned(), "no secrets".to_owned()]
     } else {
-        let files = format::count(file_count, "file");
-        vec![format!("{files} in memory"), files]
+        vec![files::describe_counts(counts), format::count(counts.held(), "file")]
     };
     first_that_fits(wordings.into_iter().map(dim), width.into()).unwrap_or_default()
 }
@@ -351,12 +355,12 @@ fn selected_files<'a>(context: &DrawContext<'a>, node: &Node, task: &MapTask<'_>
 }
 
 /// A label for the task's state. `None` if the task is running and healthy, or if its state is unknown.
-fn unusual_task_state(context: &DrawContext<'_>, task: &MapTask<'_>) -> Option<Text> {
-    let Some(task) = find_task(context, task) else { return Some(dim("exited")) };
-    // The last reported state of a task on a worker that is down may no longer be true.
-    if context.model.cluster.nodes.get(&task.node_id).is_some_and(members::is_down) {
+fn unusual_task_state(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>) -> Option<Text> {
+    // A task on an unreachable worker may still run, even if the managers have given it up.
+    if context.is_unreachable(node) {
         return None;
     }
+    let Some(task) = find_task(context, task) else { return Some(dim("exited")) };
     match task.state() {
         TaskState::Running if !format::is_health_ok(&task.health) => Some(warning("unhealthy")),
         TaskState::Running => None,
@@ -372,7 +376,8 @@ fn file_status(context: &DrawContext<'_>, file: &File<'_>) -> Text {
     match (file.state, file.file_record.reading()) {
         (FileState::MustBeErased, _) => bad("must erase it"),
         (FileState::Failed, _) => bad("failed"),
-        (FileState::Unknown, _) => warning("unknown"),
+        (FileState::Unknown, _) => dim("had"),
+        (FileState::Unanswered, _) => dim("not confirmed"),
         (FileState::Arriving, _) => accent("receiving"),
         (FileState::Monitored, _) => accent("monitored"),
         (FileState::Stopping, _) => accent(files::stopping_label(view, &file.file_record.secret_id)),
@@ -434,7 +439,7 @@ fn task_with_selected_files(
     width: u16,
 ) -> Vec<Line> {
     let files = selected_files(context, node, task);
-    let status = if let Some(state) = unusual_task_state(context, task) {
+    let status = if let Some(state) = unusual_task_state(context, node, task) {
         state
     } else if let Some(file) = files.first() {
         file_status(context, file)
@@ -484,7 +489,11 @@ fn file_line(context: &DrawContext<'_>, file: &File<'_>, width: u16) -> Line {
         left = left + dim(format!("  as {}", record.target));
     }
 
-    let suffix = if file.state == FileState::Erased { " erased" } else { "" };
+    let suffix = match file.state {
+        FileState::Erased => " erased",
+        FileState::Unanswered => " sent",
+        _ => "",
+    };
     let right = styled(format!("v{}{suffix}", record.version), tone);
     Line { left, right, tint: file_tint(context, file), task_index: None }
 }
@@ -496,7 +505,7 @@ fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>,
     let free_width = usize::from(width).saturating_sub(name.width() + LINE_SPACING);
     let files = selected_files(context, node, task);
     let (right, tint) = match files.iter().min_by_key(|file| file.state) {
-        Some(file) => (selected_file_status(context, task, file, free_width), file_tint(context, file)),
+        Some(file) => (selected_file_status(context, node, task, file, free_width), file_tint(context, file)),
         None => (other_task_status(context, node, task, width, free_width), None),
     };
     Line { left: name, right, tint, task_index: Some(index) }
@@ -504,23 +513,29 @@ fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>,
 
 /// Returns the status to show beside a task that has the selected secret, such as `● v4`. A label such as `has read it`
 /// is put in front if it fits into `free_width`.
-fn selected_file_status(context: &DrawContext<'_>, task: &MapTask<'_>, file: &File<'_>, free_width: usize) -> Text {
+fn selected_file_status(
+    context: &DrawContext<'_>,
+    node: &Node,
+    task: &MapTask<'_>,
+    file: &File<'_>,
+    free_width: usize,
+) -> Text {
     let version = format!("v{}", file.file_record.version);
     if let Some(progress) = erasure_animation(context, file) {
         return dim(fade_out(&version, progress));
     }
-    if !file.is_in_memory() {
+    if matches!(file.state, FileState::Erased | FileState::Unanswered) {
         return file_status(context, file);
     }
     let short_status = file.state.symbol() + plain(format!(" {version}"));
-    let label = unusual_task_state(context, task).unwrap_or_else(|| file_status(context, file));
+    let label = unusual_task_state(context, node, task).unwrap_or_else(|| file_status(context, file));
     let label_fits = label.width() + short_status.width() < free_width;
     if label_fits { label + " ".into() + short_status } else { short_status }
 }
 
 /// Returns the status to show beside a task that does not have the selected secret, or beside any task if none is
-/// selected. It is a warning about files that must be erased, or else the task's state if that is unusual, or else the
-/// names of the task's own secrets. `free_width` is the part of the card's width that is left for it.
+/// selected. It is the task's state if that is unknown or unusual, or else the names of the task's own secrets.
+/// `free_width` is the part of the card's width that is left for it.
 fn other_task_status(
     context: &DrawContext<'_>,
     node: &Node,
@@ -529,14 +544,10 @@ fn other_task_status(
     free_width: usize,
 ) -> Text {
     let cluster_task = find_task(context, task);
-    // A worker that is connected should confirm an erasure soon, so warn only if the worker is down.
-    if members::is_down(node)
-        && let Some(task) = cluster_task
-        && secrets::file_records_of_task(&context.model.cluster, task).any(|record| record.erasure_pending)
-    {
-        return FileState::MustBeErased.symbol() + bad(" to erase");
+    if context.is_unreachable(node) {
+        return dim("unknown");
     }
-    if let Some(state) = unusual_task_state(context, task) {
+    if let Some(state) = unusual_task_state(context, node, task) {
         return state;
     }
 

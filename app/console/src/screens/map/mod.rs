@@ -265,7 +265,7 @@ fn headline(context: &DrawContext<'_>, screen_width: u16) -> Text {
     if let Some(rotation) = running_rotation(model, distribution.secret) {
         return rotation_headline(model, rotation, name, width);
     }
-    let erasure_count = distribution.in_memory().filter(|file| file.state == FileState::MustBeErased).count();
+    let erasure_count = distribution.in_memory().filter(|file| must_be_erased(file, distribution.secret)).count();
     if erasure_count > 0 {
         let short_text = bad(format!("{} must be erased", format::count(erasure_count, "file")));
         let long_text = strong(name) + ": ".into() + short_text.clone();
@@ -275,6 +275,13 @@ fn headline(context: &DrawContext<'_>, screen_width: u16) -> Text {
         return list_settings;
     }
     location_headline(context, distribution, width)
+}
+
+/// Whether the heading should warn about the file. On an unreachable worker, a file with the current value waits for
+/// its erasure only because its task was replaced.
+fn must_be_erased(file: &File<'_>, secret: &Secret) -> bool {
+    let is_outdated = file.file_record.erasure_pending && file.file_record.version != secret.current;
+    file.state == FileState::MustBeErased || (file.state == FileState::Unknown && is_outdated)
 }
 
 fn running_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation> {
@@ -287,12 +294,17 @@ fn location_headline(context: &DrawContext<'_>, distribution: &Distribution<'_>,
     let name = display_name(&distribution.secret.name);
     let mut copies = context.model.cluster.unconfirmed_copies.owned_by(&distribution.secret.id);
     let is_in_swarm = copies.any(|copy| swarm::copy_of(copy).is_some());
-    let file_count = distribution.in_memory().count();
-    let files = format::count(file_count, "file");
+    let file_count = distribution.in_memory().filter(|file| file.was_held()).count();
+    let files = match distribution.in_memory().filter(|file| file.state == FileState::Unknown).count() {
+        0 => format::count(file_count, "file"),
+        unknown => format!("{} ({} unknown)", format::count(file_count, "file"), format::number(unknown)),
+    };
 
     let location = if file_count > 0 {
         let total = format::count(context.workers.len(), "worker");
         format!("in {files} on {} of {total}", format::number(distribution.worker_count()))
+    } else if distribution.in_memory().next().is_some() {
+        "sent, but not confirmed".to_owned()
     } else if is_in_swarm {
         "only in a Docker Swarm".to_owned()
     } else {
@@ -303,7 +315,7 @@ fn location_headline(context: &DrawContext<'_>, distribution: &Distribution<'_>,
     let mut wordings = vec![strong(name) + dim(format!(" is {location}{swarm_suffix}"))];
     // Offer the short wording, which gives only the number of files, only if there are no copies in a Docker Swarm. It
     // would hide those copies.
-    if !is_in_swarm {
+    if !is_in_swarm && file_count > 0 {
         wordings.push(strong(name) + dim(format!(" in {files}")));
     }
     first_that_fits(wordings, width).unwrap_or_else(|| dim(location))

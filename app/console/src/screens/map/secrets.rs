@@ -63,6 +63,8 @@ pub fn preferred_height(context: &DrawContext<'_>) -> u16 {
         tips::WELCOME_HEIGHT
     } else if context.is_spacious {
         list_height(context.model).saturating_add(BLANK_LINE + DETAILS_HEIGHT + BLANK_LINE + LEGEND_HEIGHT)
+    } else if context.model.states.total_files.unknown > 0 {
+        list_height(context.model).saturating_add(BLANK_LINE + LEGEND_HEIGHT)
     } else {
         list_height(context.model)
     }
@@ -76,7 +78,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) {
     }
     let distribution = match &context.selected_secret_files {
         Some(distribution) if context.is_spacious => distribution,
-        _ => return draw_list(canvas, first_lines(area, list_height(model)), model),
+        _ => {
+            draw_list(canvas, first_lines(area, list_height(model)), model);
+            let free_area = below(area, list_height(model).saturating_add(BLANK_LINE));
+            if model.states.total_files.unknown > 0 && free_area.height >= LEGEND_HEIGHT {
+                canvas.lines(free_area, legend(model));
+            }
+            return;
+        }
     };
 
     let max_list_height = area.height.saturating_sub(BLANK_LINE + DETAILS_HEIGHT);
@@ -170,17 +179,24 @@ fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Versi
     let view = &model.cluster;
     let secret = distribution.secret;
     let files = distribution.in_memory().filter(|file| file.file_record.version == version.number);
-    let (files_to_erase, files_in_use): (Vec<File<'_>>, Vec<File<'_>>) =
-        files.copied().partition(|file| file.state == FileState::MustBeErased);
+    let (files, sent_files): (Vec<File<'_>>, Vec<File<'_>>) = files.copied().partition(File::was_held);
+    let (unknown_files, files): (Vec<_>, Vec<_>) = files.into_iter().partition(|file| file.state == FileState::Unknown);
+    let (files_to_erase, files_in_use): (Vec<_>, Vec<_>) =
+        files.into_iter().partition(|file| file.state == FileState::MustBeErased);
+    let unknown = FileState::Unknown.symbol() + plain(format!(" {}", format::number(unknown_files.len())));
     if let Some(state) = FileState::most_urgent(&files_in_use) {
-        if state == FileState::Unknown {
-            return state.symbol() + plain(" partly unknown");
-        }
         let task_ids: BTreeSet<&str> = files_in_use.iter().map(|file| file.file_record.task_id.as_str()).collect();
-        return state.symbol() + plain(format!(" in {}", format::count(task_ids.len(), "task")));
+        let text = state.symbol() + plain(format!(" in {}", format::count(task_ids.len(), "task")));
+        return if unknown_files.is_empty() { text } else { text + plain(" ") + unknown };
+    }
+    if !unknown_files.is_empty() {
+        return unknown + plain(" unknown");
     }
     if !files_to_erase.is_empty() {
         return bad(format!("{} {} to erase", symbol::BAD, format::number(files_to_erase.len())));
+    }
+    if let Some(state) = FileState::most_urgent(&sent_files) {
+        return state.symbol() + plain(" not confirmed");
     }
 
     let copies = view.unconfirmed_copies.owned_by(&secret.id).filter(|copy| copy.version == version.number);
@@ -208,7 +224,11 @@ fn legend(model: &Model) -> [Text; LEGEND_HEIGHT as usize] {
     [
         (FileState::Verified, if verifies { "verified" } else { "reported by Docker" }),
         (FileState::Arriving, "under way"),
-        (FileState::Old, "the old version"),
+        if model.states.total_files.unknown > 0 {
+            (FileState::Unknown, "unknown")
+        } else {
+            (FileState::Old, "the old version")
+        },
         (FileState::MustBeErased, "must be erased"),
     ]
     .map(|(state, meaning)| state.symbol() + dim(format!(" {meaning}")))

@@ -332,12 +332,16 @@ fn tile_text(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
 fn draw_versions(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, node: &Node) {
     let Some(distribution) = &context.selected_secret_files else { return };
     let mut count_by_version: BTreeMap<u32, usize> = BTreeMap::new();
-    for file in distribution.files_on(&node.id).iter().filter(|file| file.is_in_memory()) {
+    for file in distribution.files_on(&node.id).iter().filter(|file| file.was_held()) {
         *count_by_version.entry(file.file_record.version).or_default() += 1;
     }
     let mut lines = Vec::new();
     for (version, count) in count_by_version.into_iter().rev() {
-        lines.push(plain(format!("v{version}")) + dim(format!(" in {}", format::count(count, "file"))));
+        lines.push(if context.is_unreachable(node) {
+            dim("had ") + plain(format!("v{version}"))
+        } else {
+            plain(format!("v{version}")) + dim(format!(" in {}", format::count(count, "file")))
+        });
     }
     lines.push(card::other_files_note(context, distribution, node));
     canvas.lines(area, lines);

@@ -6,8 +6,9 @@ use std::collections::BTreeMap;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, FileRecordState, Reading, RotationPhase, Secret, ServiceSpec, Task, TaskState};
 use wardroom_view::copies::swarm;
+use wardroom_view::evidence::{self, Evidence};
 use wardroom_view::secret_index::{FileCounts, SecretIndex};
-use wardroom_view::{format, members, rotations, secrets};
+use wardroom_view::{format, rotations, secrets};
 
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Text, plain, styled};
@@ -18,8 +19,10 @@ use crate::widgets::{Text, plain, styled};
 pub enum FileState {
     MustBeErased,
     Failed,
-    /// The file's worker is down, so its state is unknown.
+    /// The file's worker is unreachable, and had the file when it last reported.
     Unknown,
+    /// The file's worker is unreachable, and has never confirmed the file.
+    Unanswered,
     Arriving,
     /// The file's task is being stopped, and keeps the file until it has exited.
     Stopping,
@@ -36,16 +39,16 @@ pub enum FileState {
 
 impl FileState {
     /// Derives the state of a file on a worker from its record.
-    fn of(view: &ClusterView, file_record: &FileRecord) -> Self {
+    pub fn of(view: &ClusterView, file_record: &FileRecord) -> Self {
         if file_record.state() == FileRecordState::Erased && !file_record.erasure_pending {
             return Self::Erased;
         }
-        if view.nodes.get(&file_record.node_id).is_some_and(members::is_down) {
-            return if file_record.erasure_pending { Self::MustBeErased } else { Self::Unknown };
+        if Evidence::of_file(view, file_record) == Evidence::Unknown {
+            return if evidence::was_held(file_record) { Self::Unknown } else { Self::Unanswered };
         }
 
         // The first two cases take precedence over a pending erasure, because the task may keep the file for now.
-        if is_being_replaced(view, file_record) {
+        if is_being_replaced(view, file_record) && evidence::was_held(file_record) {
             Self::Old
         } else if is_stopping(view, file_record) {
             Self::Stopping
@@ -82,7 +85,8 @@ impl FileState {
     pub fn symbol(self) -> Text {
         match self {
             Self::MustBeErased | Self::Failed => styled(symbol::BAD, Tone::Bad),
-            Self::Unknown => styled("?", Tone::Warning),
+            Self::Unknown => styled(symbol::UNKNOWN, Tone::Warning),
+            Self::Unanswered => styled(symbol::UNKNOWN, Tone::Dim),
             Self::Arriving | Self::Stopping | Self::Monitored => styled(symbol::UNDER_WAY, Tone::Accent),
             Self::Verified => styled(symbol::GOOD, Tone::Good),
             Self::Unverified => styled(symbol::UNVERIFIED, Tone::Accent),
@@ -98,7 +102,7 @@ impl FileState {
             Self::Arriving | Self::Stopping | Self::Monitored | Self::Unverified => Some(Tint::Accent),
             Self::Verified => Some(Tint::Good),
             Self::Old | Self::Unknown => Some(Tint::Warning),
-            Self::Erased => None,
+            Self::Unanswered | Self::Erased => None,
         }
     }
 
@@ -114,10 +118,23 @@ impl FileState {
             Self::Old,
             Self::Monitored,
             Self::Verified,
+            Self::Unanswered,
             Self::Erased,
         ];
         by_urgency.into_iter().find(|state| files.iter().any(|file| file.state == *state))
     }
+}
+
+/// Describes a file on an unreachable worker. Returns `None` if the file's state is known.
+pub fn unknown_state(view: &ClusterView, file_record: &FileRecord) -> Option<Text> {
+    let state = FileState::of(view, file_record);
+    let label = match state {
+        FileState::Unknown if file_record.erasure_pending => " had it, to be erased",
+        FileState::Unknown => " had it",
+        FileState::Unanswered => " never confirmed",
+        _ => return None,
+    };
+    Some(state.symbol() + plain(label))
 }
 
 /// Whether a running rotation is replacing the file's version. It is false for a revoked version, which has to be
@@ -203,6 +220,12 @@ pub struct File<'a> {
 }
 
 impl<'a> File<'a> {
+    /// Whether the worker had the file when it last reported.
+    pub fn was_held(&self) -> bool {
+        evidence::was_held(self.file_record)
+    }
+
+    /// Whether the worker may have the file, even if it was only sent.
     pub fn is_in_memory(&self) -> bool {
         self.state != FileState::Erased
     }
@@ -276,14 +299,18 @@ impl<'a> Distribution<'a> {
         self.by_node.values().flatten().filter(|file| file.is_in_memory())
     }
 
-    /// Counts the workers that have the secret in memory.
+    /// Counts the workers that had the secret in memory when they last reported.
     pub fn worker_count(&self) -> usize {
-        self.by_node.keys().filter(|id| self.is_on(id)).count()
+        self.by_node.values().filter(|files| files.iter().any(File::was_held)).count()
     }
 }
 
 fn states_in_memory(files: &[File<'_>]) -> Vec<FileState> {
-    files.iter().filter(|file| file.is_in_memory()).map(|file| file.state).collect()
+    files
+        .iter()
+        .map(|file| file.state)
+        .filter(|state| !matches!(state, FileState::Erased | FileState::Unanswered))
+        .collect()
 }
 
 /// Sorts the verified files to the front, so that a row of their symbols reads like a progress bar.
@@ -323,20 +350,29 @@ pub fn progress_symbols(files: &[File<'_>], max_width: usize) -> Text {
     text
 }
 
-/// Shows the number of files that are in use and the number that must be erased, each after its symbol. The files in
-/// use get the symbol for "arriving" if some are not verified yet, and otherwise that of `when_verified`.
+/// Shows how many files are verified, under way, unknown and to be erased, each number after its symbol. The verified
+/// files get the symbol of `when_verified`.
 pub fn counts_text(counts: FileCounts, when_verified: FileState) -> Text {
-    let in_use_count = counts.verified + counts.waiting;
-    let mut text = Text::default();
-    if in_use_count > 0 {
-        let state = if counts.waiting > 0 { FileState::Arriving } else { when_verified };
-        text = symbol_with_count(state, in_use_count);
+    let mut by_state = BTreeMap::from([
+        (FileState::Arriving, counts.waiting + counts.sent),
+        (FileState::Unknown, counts.unknown),
+        (FileState::MustBeErased, counts.erasure_pending),
+    ]);
+    *by_state.entry(when_verified).or_default() += counts.verified;
+    by_state.retain(|_, count| *count > 0);
+    let parts = by_state.into_iter().rev().map(|(state, count)| symbol_with_count(state, count));
+    parts.reduce(|text, part| text + plain(" ") + part).unwrap_or_default()
+}
+
+/// Says how many files are confirmed to be in memory, and how many others are under way or unknown.
+pub fn describe_counts(counts: FileCounts) -> String {
+    let mut parts = vec![format!("{} in memory", format::count(counts.held() - counts.unknown, "file"))];
+    for (count, evidence) in [(counts.sent, Evidence::UnderWay), (counts.unknown, Evidence::Unknown)] {
+        if count > 0 {
+            parts.push(format!("{} {}", format::number(count), evidence.text()));
+        }
     }
-    if counts.erasure_pending > 0 {
-        let separator = if in_use_count > 0 { plain(" ") } else { Text::default() };
-        text = text + separator + symbol_with_count(FileState::MustBeErased, counts.erasure_pending);
-    }
-    text
+    parts.join(", ")
 }
 
 fn symbol_with_count(state: FileState, count: usize) -> Text {

@@ -121,7 +121,8 @@ pub fn tasks_on<'a>(model: &'a Model, node_id: &'a str, distribution: Option<&Di
     for task in model.cluster.tasks_on_node(node_id).filter(|task| format::is_active(task)) {
         tasks_by_id.insert(task.id.as_str(), MapTask { id: &task.id, name: &task.name, is_highlighted: false });
     }
-    if model.states.files_of_node(node_id).erasure_pending > 0 {
+    let counts = model.states.files_of_node(node_id);
+    if counts.erasure_pending + counts.unknown > 0 {
         for file in secrets::file_records_of_node(&model.cluster, node_id).filter(|file| file.erasure_pending) {
             tasks_by_id
                 .insert(&file.task_id, MapTask { id: &file.task_id, name: &file.task_name, is_highlighted: false });

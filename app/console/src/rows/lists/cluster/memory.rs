@@ -280,7 +280,10 @@ fn file_counts(model: &Model, secret_id: &str) -> FileCounts {
 /// during a rotation.
 fn files_text(model: &Model, secret_id: &str) -> Text {
     let counts = file_counts(model, secret_id);
-    if counts.total() <= DOTS_MAX {
+    if counts.unanswered > 0 && counts.unanswered == counts.total() {
+        return FileState::Unanswered.symbol();
+    }
+    if counts.held() + counts.sent <= DOTS_MAX {
         let dots = files::state_symbols(&files::of_secret(&model.cluster, secret_id), DOTS_MAX);
         return if dots.width() == 0 { dim(symbol::NOTHING) } else { dots };
     }

@@ -13,7 +13,7 @@ use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::lists::actions;
-use crate::rows::lists::cluster::{raft, uptime};
+use crate::rows::lists::cluster::{files, raft, uptime};
 use crate::rows::lists::services::tasks;
 use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Status, Table};
 use crate::theme::{Tone, symbol};
@@ -103,8 +103,8 @@ fn node_status(model: &Model, node: &Node) -> Status {
     if node.state() == NodeState::Down {
         return Status::new(symbol::BAD, Tone::Bad, "down");
     }
-    // A manager can be known to be unreachable before the leader has marked its node as down.
-    if model.cluster.unreachable_managers.contains_key(&node.id) {
+    // A node can be known to be unreachable before the leader has marked it as down.
+    if members::is_node_unreachable(&model.cluster, node) {
         return Status::new(symbol::BAD, Tone::Bad, "unreachable");
     }
     match (node.state(), node.availability()) {
@@ -194,7 +194,7 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
         dim("none")
     } else if troubled.count == 0 {
         Text::default()
-    } else if members::is_down(node) {
+    } else if members::is_node_unreachable(&model.cluster, node) {
         warning(" unknown")
     } else {
         warning(" unhealthy")
@@ -208,18 +208,18 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
 fn memory_cell(model: &Model, node: &Node, max_files: usize) -> Cell {
     let files = model.states.files_of_node(&node.id);
     let files_in_full_bar = max_files.max(SYMBOLS_MAX);
-    let bar = symbol::ENTRY.repeat((files.total() * SYMBOLS_MAX).div_ceil(files_in_full_bar));
-    let count = format!(" {}", format::number(files.total()));
+    let bar = symbol::ENTRY.repeat((files.held() * SYMBOLS_MAX).div_ceil(files_in_full_bar));
+    let count = format!(" {}", format::number(files.held()));
     let text = if files.total() == 0 {
         if node.runs_tasks { dim("none") } else { Text::default() }
     } else if files.erasure_pending > 0 {
         bad(format!("{} {} to erase", symbol::BAD, format::number(files.erasure_pending)))
     } else if members::is_node_unreachable(&model.cluster, node) {
-        dim(bar + &count)
+        warning(symbol::UNKNOWN) + plain(count)
     } else {
         styled(bar, Tone::FirstSeries) + plain(count)
     };
-    text.by_number(files.total())
+    text.by_number(files.held())
 }
 
 /// Lists the managers, then the workers, then the runners, each sorted by name.
@@ -238,7 +238,7 @@ fn node_rows(model: &Model) -> Vec<Row<'_>> {
 pub fn table(model: &Model) -> Table<'_> {
     let view = &model.cluster;
     let managers = managers(view);
-    let max_files = view.nodes.keys().map(|id| model.states.files_of_node(id).total()).max().unwrap_or(0);
+    let max_files = view.nodes.keys().map(|id| model.states.files_of_node(id).held()).max().unwrap_or(0);
     let terms = history::leader_terms(view);
     let free_width = usize::from(model.size.width.saturating_sub(OTHER_COLUMNS_WIDTH));
     let time_line_width = free_width.clamp(TIME_LINE_MIN, TIME_LINE_MAX);
@@ -329,6 +329,9 @@ fn task_of_file(model: &Model, key: &str) -> Option<String> {
 }
 
 fn file_state(model: &Model, file: &FileRecord) -> Text {
+    if let Some(state) = files::unknown_state(&model.cluster, file) {
+        return state;
+    }
     if file.erasure_pending {
         return bad(format!("{} to be erased", symbol::BAD));
     }

@@ -67,7 +67,7 @@ pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize)
 
     // Whatever is not painted over stays marked as "not recorded".
     track.fill(lifetime.clone(), symbol::EMPTY, Tone::Line);
-    if matches!(node.state(), NodeState::Ready | NodeState::Down) {
+    if matches!(node.state(), NodeState::Ready | NodeState::Down) || members::is_disconnected(node) {
         let start_ms = state_known_since_ms(model, node).max(lifetime.start);
         track.fill(start_ms..lifetime.end, symbol::FULL, Tone::Good);
     }
@@ -110,7 +110,7 @@ fn draw_outages(track: &mut Track, model: &Model, node: &Node, recorded_period: 
 /// Returns the time at which the node became unreachable, or `None` if it is reachable or the time is unknown. For a
 /// manager that is not marked as down yet, the time of its last status report is used.
 pub fn unreachable_since_ms(model: &Model, node: &Node) -> Option<i64> {
-    if members::is_down(node) {
+    if members::is_down(node) || members::is_disconnected(node) {
         return Some(node.state_since_ms);
     }
     if !model.cluster.unreachable_managers.contains_key(&node.id) {

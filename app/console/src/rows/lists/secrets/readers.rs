@@ -4,7 +4,7 @@ use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::{FileRecordState, Grant, Reading, Secret, SecretFile, Service, Task};
 use wardroom_view::copies::swarm::{self, SwarmServiceUse};
 use wardroom_view::order::Natural;
-use wardroom_view::{format, rotations, secrets, time};
+use wardroom_view::{evidence, format, rotations, secrets, time};
 
 use super::reader_summary;
 use crate::input::char_key;
@@ -350,6 +350,14 @@ impl Delivery {
     /// Describes whether `task` has received and verified the secret file that `reader.grant` gives it.
     pub fn of(model: &Model, reader: &Reader<'_>, task: &Task) -> Self {
         let view = &model.cluster;
+        if tasks::is_state_unknown(model, task) {
+            let held = secrets::file_records_of_task(view, task)
+                .filter(|record| record.secret_id == reader.grant.secret_id && evidence::was_held(record));
+            return Self::problem(match held.map(|record| record.version).max() {
+                Some(version) => plain(format!("had v{version} ")) + warning(symbol::UNKNOWN),
+                None => warning(format!("{} unknown", symbol::UNKNOWN)),
+            });
+        }
         let Some(file) = reader.file_in(task) else {
             return Self::problem(warning(symbol::WAITING) + " waiting".into());
         };

@@ -11,7 +11,7 @@ use crate::rows::lists::actions;
 use crate::rows::lists::services::tasks;
 use crate::rows::{Columns, Description, Destination, Row, Table};
 use crate::theme::{Tone, symbol};
-use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, styled};
+use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, styled, warning};
 
 pub static TASKS: Description = Description {
     initial_row: first_changing_task,
@@ -36,6 +36,8 @@ pub enum TaskProgress {
     Changing,
     /// The task still has the version that is being replaced.
     NotStarted,
+    /// The task's worker is unreachable.
+    Unknown,
     Failed,
 }
 
@@ -93,6 +95,9 @@ fn rotated_file<'a>(rotation: &Rotation, task: &'a Task) -> Option<&'a SecretFil
 
 /// Determines how far one task has got in the rotation, from its state and from its worker's report on the file.
 fn task_progress(model: &Model, rotation: &Rotation, task: &Task) -> TaskProgress {
+    if tasks::is_state_unknown(model, task) {
+        return TaskProgress::Unknown;
+    }
     if !format::is_active(task) {
         // The task has ended or was told to stop. If it still runs, it is being replaced, which counts as changing.
         return if task.state() == TaskState::Running { TaskProgress::Changing } else { TaskProgress::Failed };
@@ -118,6 +123,7 @@ pub fn progress_symbol(progress: TaskProgress) -> Text {
         TaskProgress::Updated => good(symbol::GOOD),
         TaskProgress::Changing => accent(symbol::UNDER_WAY),
         TaskProgress::NotStarted => dim(symbol::NOTHING),
+        TaskProgress::Unknown => warning(symbol::UNKNOWN),
         TaskProgress::Failed => bad(symbol::BAD),
     }
 }
@@ -130,6 +136,7 @@ pub fn progress_label(rotation: &Rotation, progress: TaskProgress) -> String {
         TaskProgress::Updated => format!("has v{to}"),
         TaskProgress::Changing => "changing now".to_owned(),
         TaskProgress::NotStarted => format!("still v{from}"),
+        TaskProgress::Unknown => "unknown".to_owned(),
         TaskProgress::Failed => "failed".to_owned(),
     }
 }
@@ -209,7 +216,7 @@ fn task_row(task: &Task, progress: TaskProgress) -> Row<'_> {
 fn progress_bar(rotation: &Rotation, progress: TaskProgress, width: usize) -> Text {
     let Versions { to, from } = effective_versions(rotation);
     let (filled_width, tone) = match progress {
-        TaskProgress::NotStarted => (0, Tone::Dim),
+        TaskProgress::NotStarted | TaskProgress::Unknown => (0, Tone::Dim),
         TaskProgress::Changing => (width / 2, Tone::Accent),
         TaskProgress::Failed => (width / 2, Tone::Bad),
         TaskProgress::Updated => (width, Tone::Good),

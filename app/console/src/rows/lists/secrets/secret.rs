@@ -203,7 +203,9 @@ pub fn due_cell(model: &Model, due: Option<(i64, Renewal)>) -> Cell {
 pub fn file_dots(files: FileCounts, max_symbols: usize) -> Text {
     let groups = [
         Dots { count: files.erasure_pending, symbol: symbol::BAD, tone: Tone::Bad },
+        Dots { count: files.unknown, symbol: symbol::UNKNOWN, tone: Tone::Warning },
         Dots { count: files.waiting, symbol: symbol::WAITING, tone: Tone::Warning },
+        Dots { count: files.sent, symbol: symbol::UNDER_WAY, tone: Tone::Accent },
         Dots { count: files.verified, symbol: symbol::GOOD, tone: Tone::Good },
     ];
     dots(&groups, max_symbols)

@@ -9,7 +9,7 @@ use wardroom_api::audit::Event;
 use wardroom_api::v1::{AuditRecord, Rotation, Secret, Version, VersionState};
 use wardroom_view::copies::{self, ErasureStatus};
 use wardroom_view::secrets::{self, SecretState};
-use wardroom_view::{Backend, Capabilities, format, history, rotations, time};
+use wardroom_view::{Backend, Capabilities, evidence, format, history, rotations, time};
 
 use crate::input::char_key;
 use crate::model::Model;
@@ -475,9 +475,8 @@ fn storage_note(model: &Model, secret_id: &str, version: &Version) -> &'static s
 /// Lists the tasks that have a version in memory, and the synced Docker Swarms that have a copy of it.
 fn locations_in_memory(model: &Model, secret_id: &str, version: u32) -> String {
     let view = &model.cluster;
-    let files = view
-        .file_records_of_secret(secret_id)
-        .filter(|file| file.version == version && secrets::may_be_in_memory(file));
+    let files =
+        view.file_records_of_secret(secret_id).filter(|file| file.version == version && evidence::was_held(file));
     let unconfirmed = view.unconfirmed_copies.owned_by(secret_id);
     let swarm_copies = unconfirmed.filter(|copy| copy.version == version && copies::swarm::copy_of(copy).is_some());
     copies::locations(view, files.chain(swarm_copies)).join(", ")

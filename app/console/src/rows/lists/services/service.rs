@@ -334,7 +334,7 @@ fn task_symbols(model: &Model, tasks: &[&Task], replicas: &Replicas) -> Text {
 fn task_symbol(model: &Model, task: &Task) -> Text {
     let is_running = members::is_task_running(&model.cluster, task);
     let is_unhealthy = is_running && !format::is_health_ok(&task.health);
-    if members::is_task_unreachable(&model.cluster, task) || is_unhealthy {
+    if tasks::is_state_unknown(model, task) || is_unhealthy {
         warning(symbol::WARNING)
     } else if is_running {
         good(symbol::GOOD)

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use wardroom_api::Labeled;
-use wardroom_api::v1::{FileRecord, FileRecordState, Reading, Rotation, RotationPhase, SecretFile, Task, TaskState};
+use wardroom_api::v1::{FileRecordState, Reading, Rotation, RotationPhase, SecretFile, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, history, members, rotations, secrets, time};
 
@@ -13,6 +13,7 @@ use crate::model::activity::{Event, HOUR_MS};
 use crate::model::{Model, ScreenId};
 use crate::rows::details::{Details, Properties};
 use crate::rows::lists::actions;
+use crate::rows::lists::cluster::files;
 use crate::rows::lists::services::swarm::{is_sync_task, sync_task_state};
 use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Selection, Status, Table};
 use crate::theme::{Tone, symbol};
@@ -168,9 +169,20 @@ fn time_line(model: &Model, task: &Task, width: u16) -> Text {
     track.text()
 }
 
+/// Whether the task had not ended when its worker became unreachable.
+pub fn is_state_unknown(model: &Model, task: &Task) -> bool {
+    let node = model.cluster.nodes.get(&task.node_id);
+    // It is the managers that mark a task as orphaned, so that state does not mean that it has ended.
+    let may_run = task.state() <= TaskState::Running || task.state() == TaskState::Orphaned;
+    may_run && node.is_some_and(|node| members::is_node_unreachable(&model.cluster, node))
+}
+
 pub fn task_status(model: &Model, task: &Task) -> Status {
     if members::is_task_unreachable(&model.cluster, task) {
         return Status::new(symbol::WARNING, Tone::Warning, "node down");
+    }
+    if is_state_unknown(model, task) {
+        return Status::new(symbol::UNKNOWN, Tone::Warning, "unknown");
     }
     let label = task.state().label();
     match task.state() {
@@ -188,6 +200,9 @@ fn verified_file_count(model: &Model, task: &Task) -> usize {
 
 /// Draws a symbol for each file of an active task, which shows whether the file is verified.
 pub fn file_dots(model: &Model, task: &Task) -> Text {
+    if is_state_unknown(model, task) {
+        return warning(symbol::UNKNOWN);
+    }
     let verified_count = verified_file_count(model, task);
     let groups = [
         Dots { count: verified_count, symbol: symbol::GOOD, tone: Tone::Good },
@@ -202,7 +217,7 @@ fn files_cell(model: &Model, task: &Task) -> Cell {
     let verified_count = verified_file_count(model, task);
     let text = if task.files.is_empty() || !format::is_active(task) {
         Text::default()
-    } else if members::is_task_unreachable(view, task) {
+    } else if is_state_unknown(model, task) {
         dim("unknown")
     } else if verified_count == task.files.len() {
         dim(format!("{} ", secrets::verified_label(view))) + file_dots(model, task)
@@ -253,27 +268,22 @@ pub fn event_bars(counts: &[Option<u32>], event: Event) -> Text {
 /// Describes the state of a task's file, as its worker has last reported it.
 pub fn file_state(model: &Model, task: &Task, file: &SecretFile) -> Text {
     let view = &model.cluster;
-    match secrets::file_record(view, task, file) {
+    let file_record = secrets::file_record(view, task, file);
+    if let Some(state) = file_record.and_then(|record| files::unknown_state(view, record)) {
+        return state;
+    }
+    match file_record {
         Some(record) if record.erasure_pending => bad(format!("{} to be erased", symbol::BAD)),
         Some(record) if record.state() == FileRecordState::Failed => bad(format!("{} {}", symbol::BAD, record.message)),
         Some(record) if record.state() == FileRecordState::Erased => dim(format!("{} erased", symbol::NOTHING)),
-        Some(record) if secrets::is_verified_delivery(record) => verified_file_state(model, task, record),
+        Some(record) if secrets::is_verified_delivery(record) => {
+            let since = time::clock_or_day(model.now_ms, record.since_ms);
+            good(symbol::GOOD) + plain(format!(" {} {since}", secrets::verified_label(view)))
+        }
         _ if format::is_active(task) => {
             warning(symbol::WAITING) + plain(format!(" {}", secrets::not_verified_label(view)))
         }
         _ => Text::default(),
-    }
-}
-
-/// Says when a file was verified. It uses the past tense if the task is unreachable, because the report may be stale.
-fn verified_file_state(model: &Model, task: &Task, file_record: &FileRecord) -> Text {
-    let view = &model.cluster;
-    let verified =
-        format!("{} {}", secrets::verified_label(view), time::clock_or_day(model.now_ms, file_record.since_ms));
-    if members::is_task_unreachable(view, task) {
-        dim(format!("{} was {verified}", symbol::WAITING))
-    } else {
-        good(symbol::GOOD) + plain(format!(" {verified}"))
     }
 }
 
@@ -382,7 +392,9 @@ fn task_properties(model: &Model, task: &Task) -> Properties<'static> {
         ("id", plain(&task.id)),
     ];
     for file in &task.files {
-        let label = if secrets::is_verified(view, task, file) {
+        let label = if is_state_unknown(model, task) {
+            "unknown"
+        } else if secrets::is_verified(view, task, file) {
             secrets::verified_label(view)
         } else {
             secrets::not_verified_label(view)
