@@ -7,6 +7,7 @@
 
 mod machine;
 mod manual;
+mod proofs;
 mod readers;
 mod recipes;
 mod restarts;
@@ -36,6 +37,7 @@ fn the_package_works_as_the_manual_says() {
     unix_users::teams_are_apart(m1);
     unix_users::monitoring_units_work(m1);
     recipes::a_unit_gets_variables(m1);
+    proofs::a_key_is_retired_once_all_its_units_have_restarted(m1);
     recipes::one_compose_file_serves_development_and_production(m1);
     scans::the_timers_unit_fails_while_a_value_is_found(m1);
     let recipes = readers::start_recipes(m1);

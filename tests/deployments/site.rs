@@ -118,7 +118,12 @@ impl Site {
         self.daemon.run(&["swarm", "init", "--listen-addr", &self.daemon.address]).ok();
         for secret in SECRETS {
             let value = format!("{secret}-1");
-            self.daemon.feed(&["secret", "create", "--retire-hook", "retire", secret, "-"], value.as_bytes()).ok();
+            self.daemon
+                .feed(
+                    &["secret", "create", "--retire-after=0", "--retire-hook", "retire", secret, "-"],
+                    value.as_bytes(),
+                )
+                .ok();
             self.manager.docker(&["secret", "create", &format!("twin_{secret}"), &self.save("plain", "plain")]);
         }
         self.ask("service create --name sync --executor swarm --update-monitor 300ms --secret db --secret tls").ok();

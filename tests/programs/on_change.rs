@@ -55,7 +55,7 @@ impl Site {
         fs::write(&hook, format!("#!/bin/sh\necho \"$(cat)\" >>{}/retired\n", dir.path().display())).unwrap();
         fs::set_permissions(&hook, fs::Permissions::from_mode(0o700)).unwrap();
         fs::write(dir.path().join("template"), r#"{{ secret "key" }}"#).unwrap();
-        demo.feed(&["secret", "create", "--retire-hook", "drop", "key", "-"], b"one").ok();
+        demo.feed(&["secret", "create", "--retire-after=0", "--retire-hook", "drop", "key", "-"], b"one").ok();
         let token = match worker {
             Worker::Daemon => None,
             Worker::Runner => Some(demo.line("operator add ci --role runner --secret key").ok()),

@@ -59,7 +59,7 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
     server
         .sql("CREATE ROLE app; CREATE TABLE stock (n int); INSERT INTO stock VALUES (7); GRANT SELECT ON stock TO app");
     demo.run(&["secret", "create", "db", "--from", "pg:app#service"]).refused(2, &["maximum age"]);
-    demo.run(&["secret", "create", "db", "--from", "pg:app#service", "--max-age", "30d"]).ok();
+    demo.run(&["secret", "create", "db", "--from", "pg:app#service", "--max-age=30d", "--retire-after=0"]).ok();
     demo.line("secret create other --from PG:app --max-age 30d")
         .refused(7, &["secret db already holds the credentials from PG:app"]);
 
@@ -141,7 +141,7 @@ fn a_restored_cluster_changes_no_login_while_the_old_one_may_run() {
     let demo = Demo::empty(&binary());
     add(&demo, "pg", "postgres", &server);
     server.sql("CREATE ROLE app");
-    demo.run(&["secret", "create", "db", "--from", "pg:app", "--max-age", "30d"]).ok();
+    demo.run(&["secret", "create", "db", "--from", "pg:app", "--max-age=30d", "--retire-after=0"]).ok();
     let dir = scratch();
     let file = dir.path().join("b.age").display().to_string();
     let passphrase = b"correct horse battery staple\n";
@@ -182,7 +182,7 @@ fn a_restored_cluster_does_not_issue_the_password_that_the_old_one_has_issued_si
     let demo = Demo::empty(&binary());
     add(&demo, "pg", "postgres", &server);
     server.sql("CREATE ROLE app");
-    demo.line("secret create db --from pg:app#url --max-age 30d").ok();
+    demo.line("secret create db --from pg:app#url --max-age 30d --retire-after 0").ok();
     // The pin keeps the first account enabled.
     demo.line("service create --name old --replicas 0 --secret source=db@1 -- sleep 1000").ok();
     let dir = scratch();
@@ -242,7 +242,7 @@ fn mariadb_rotations_alternate_between_two_accounts() {
     let demo = Demo::empty(&binary());
     add(&demo, "maria", "mariadb", &server);
     server.sql("CREATE ROLE app; CREATE DATABASE shop; GRANT ALL ON shop.* TO app");
-    demo.run(&["secret", "create", "db", "--from", "maria:app#options", "--max-age", "30d"]).ok();
+    demo.run(&["secret", "create", "db", "--from", "maria:app#options", "--max-age=30d", "--retire-after=0"]).ok();
     let who = || {
         let client = "mariadb --defaults-file=$WARDROOM_SECRETS_DIR/db -N -e 'SELECT CURRENT_USER(); USE shop'";
         demo.run(&["run", "--secret", "db", "--", "sh", "-c", client]).ok()

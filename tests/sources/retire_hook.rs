@@ -19,7 +19,7 @@ fn demo() -> Demo {
         demo.dir.display()
     );
     put_hook(&demo, "drop", &script);
-    demo.feed(&["secret", "create", "--retire-hook", "drop", "key", "-"], b"alpha").ok();
+    demo.feed(&["secret", "create", "--retire-after=0", "--retire-hook", "drop", "key", "-"], b"alpha").ok();
     demo
 }
 
@@ -182,4 +182,56 @@ fn a_pinned_key_waits_and_can_be_given_up() {
     let off = demo.line("secret update --retire-off key");
     assert!(off.code == 0 && off.err.contains("hook drop will not retire key v1:"), "{}", off.err);
     assert_eq!(finding(&demo, 1), "");
+}
+
+#[test]
+fn a_key_waits_for_its_copy_in_another_secret_and_is_then_refused_everywhere() {
+    let demo = demo();
+    demo.feed(&["secret", "create", "copy", "-"], b"alpha\n").ok();
+    rotate(&demo, "beta").ok();
+    await_finding(&demo, 1, "the secret copy has the same value");
+    assert_eq!(retired(&demo), "");
+    demo.line("secret rm copy").ok();
+    await_destroyed(&demo, 1);
+    demo.line("secret revoke key --yes").ok();
+    demo.line("secret rm key").ok();
+    demo.feed(&["secret", "create", "key", "-"], b"alpha").refused(7, &["was retired at its provider"]);
+}
+
+#[test]
+fn a_supplied_key_outlasts_a_generated_successor() {
+    let demo = demo();
+    demo.line("secret rotate key --generate 32 --yes").ok();
+    await_finding(&demo, 1, "may be the only one that works");
+    demo.line("secret rollback key --yes").ok();
+    await_destroyed(&demo, 2);
+    assert!(!retired(&demo).contains("alpha"));
+}
+
+#[test]
+fn the_key_of_a_rotate_hook_that_fails_is_retired() {
+    let demo = demo();
+    put_hook(&demo, "make", "printf orphan >&3; exit 1");
+    demo.line("secret update --max-age 1s --rotate-hook make key").ok();
+    until("the key is retired", || (retired(&demo) == "key v0 orphan\n").then_some(()));
+}
+
+#[test]
+fn a_key_is_in_use_while_a_daemon_outlives_its_run_or_its_task() {
+    for command in ["run --secret key", "service create --name web --update-monitor 1s --secret key"] {
+        let demo = demo();
+        let stop = demo.dir.join("stop");
+        let daemon = format!(
+            "KEY=$(cat $WARDROOM_SECRETS_DIR/key) setsid -f timeout 99 \
+             sh -c 'until [ -e {} ]; do sleep 0.2; done' >/dev/null 2>&1",
+            stop.display()
+        );
+        let program = if command.starts_with("run") { daemon } else { daemon + "; exec sleep 999" };
+        demo.run(&command.split(' ').chain(["--", "sh", "-c", &program]).collect::<Vec<_>>()).ok();
+        rotate(&demo, "beta").ok();
+        await_finding(&demo, 1, "(timeout)");
+        assert_eq!(retired(&demo), "", "{command}");
+        fs::write(stop, "").unwrap();
+        await_destroyed(&demo, 1);
+    }
 }

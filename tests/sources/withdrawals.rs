@@ -32,7 +32,7 @@ impl Site {
             "source add pg postgres --endpoint {address} --user keeper --password-file {file}{options}"
         ));
         assert!(added.code == 0 && added.err.contains("GRANT pg_signal_backend"), "{}", added.err);
-        demo.line("secret create db --from pg:app#url --max-age 30d").ok();
+        demo.line("secret create db --from pg:app#url --max-age 30d --retire-after 0").ok();
         Some(Self { demo, server })
     }
 
@@ -207,4 +207,79 @@ fn a_scheduled_rotation_waits_for_its_hours_and_a_manual_one_does_not() {
     demo.line("secret rotate key --generate 8 --yes").ok();
     demo.line("secret update --rotate-hours any key").ok();
     until("the schedule rotates it", || (inspect("key")["Current"].as_u64() > Some(2)).then_some(()));
+}
+
+#[test]
+fn a_rollback_returns_to_the_old_account_until_the_next_rotation_needs_it() {
+    let Some(site) = Site::or_skip("the time to go back", "") else { return };
+    site.server.sql("GRANT pg_signal_backend TO keeper");
+    site.demo.line("secret update --retire-after 1h db").ok();
+    let first = site.url();
+    site.demo.line("secret rotate db --yes").ok();
+    let second = site.url();
+    until("the wait is shown", || site.finding().to_string().contains("for a rollback").then_some(()));
+    assert_eq!(site.finding()["severity"], "notice");
+    site.demo.line("secret rollback db --yes").ok();
+    assert!(site.url() == first && site.logs_in(&first) && site.logs_in(&second));
+    site.demo.line("secret rotate db --plan").ok();
+    assert!(site.logs_in(&second));
+    site.demo.line("secret rotate db --yes").ok();
+    assert!(site.logs_in(&site.url()) && site.logs_in(&first) && !site.logs_in(&second));
+}
+
+#[test]
+fn a_leak_is_open_again_while_its_account_or_its_role_can_log_in() {
+    let Some(site) = Site::or_skip("an account that is enabled again", "") else { return };
+    site.server.sql("GRANT pg_signal_backend TO keeper");
+    let leaked = site.url();
+    let hash = site.server.sql("SELECT rolpassword FROM pg_authid WHERE rolname = 'app_1'");
+    let restore = || {
+        site.server.sql(&format!("ALTER ROLE app_1 LOGIN PASSWORD '{hash}'"));
+        site.demo.line("source test pg:app").refused(7, &["app_1 can log in again"]);
+        assert!(site.logs_in(&leaked) && !site.is_closed("db@1"));
+    };
+    site.demo.line("secret rotate db --erase-old --yes").ok();
+    for fix in ["rotate db --erase-old", "revoke db"] {
+        restore();
+        site.demo.line(&format!("secret {fix} --yes")).ok();
+        assert!(!site.logs_in(&leaked) && site.is_closed("db@1"), "{fix}");
+        site.demo.line("secret revoke db --yes").ok();
+    }
+    site.server.sql("ALTER ROLE app LOGIN");
+    site.demo.line("source test pg:app").ok();
+    assert!(!site.is_closed("db@1"));
+}
+
+#[test]
+fn an_account_is_disabled_by_a_revoke_after_its_rotation_was_turned_off() {
+    let Some(site) = Site::or_skip("a revoke after --rotate-off", "") else { return };
+    site.server.sql("GRANT pg_signal_backend TO keeper");
+    let url = site.url();
+    site.demo.line("secret update --rotate-off db").ok();
+    site.demo.line("secret revoke db --yes").ok();
+    assert!(!site.logs_in(&url));
+}
+
+#[test]
+fn the_current_password_does_not_expire_while_its_rotation_waits_for_a_proof() {
+    let Some(site) = Site::or_skip("a postponed expiry", " --expire-accounts") else { return };
+    let program = "cat $WARDROOM_SECRETS_DIR/db >/dev/null; exec sleep 999";
+    site.demo
+        .run(&[
+            "service",
+            "create",
+            "--name=web",
+            "--update-monitor=1s",
+            "--secret=source=db,on-change=swap",
+            "--",
+            "sh",
+            "-c",
+            program,
+        ])
+        .ok();
+    site.demo.line("secret update --max-age 4s db").ok();
+    let expiry = || site.server.sql("SELECT rolvaliduntil FROM pg_roles WHERE rolname = 'app_2'");
+    let first = until("the second account is issued", || Some(expiry()).filter(|time| !time.is_empty()));
+    until("its expiry is postponed", || (expiry() > first).then_some(()));
+    assert_eq!(site.demo.line("secret inspect db").json()[0]["Versions"].as_array().unwrap().len(), 2);
 }

@@ -4,9 +4,12 @@
 //! old file has opened a newer one, and still runs. The second does not cover the processes that started in between.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 
+use rustix::fs::{major, minor};
 use serde::{Deserialize, Serialize};
+use zeroize::Zeroizing;
 
 use super::processes::{EVENT_DELAY, PARENTS_MAX, ProcFs, Process, ProcessStat, ProcessTable, Ticks};
 use super::units::{Unit, environment_files};
@@ -14,13 +17,18 @@ use super::watched_files::FileId;
 
 /// For how long after its first process a unit counts as starting.
 const UNIT_START: Ticks = 200;
+const PROC_FILE_BYTES_MAX: usize = 128 * 1024;
+/// These programs pass what they read to containers, so their own end proves nothing.
+const CONTAINER_CLIENTS: [&str; 5] = ["docker", "docker-compose", "podman", "podman-compose", "nerdctl"];
 
 /// Everything that could have inherited a value from its reader.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub(super) enum Scope {
     /// The task with this id. The managers see its end themselves.
     Task(String),
-    /// A `wardroom run`, or a process that is only suspected of having the value.
+    /// This process, and all later ones that descend from the program of the task with this id.
+    Program(Process, String),
+    /// A process that is only suspected of having the value.
     Process(Process),
     Unit(Unit),
     /// Anything on this machine, until it reboots.
@@ -60,6 +68,9 @@ impl Holder {
                 !others.any(|(pid, _)| self.may_have_inherited(*pid, reader, &all, processes))
             }
             (None, _, Scope::Process(process)) => !process.is_running(),
+            (None, _, Scope::Program(first, task)) => {
+                !first.is_running() && oldest_survivor(task, first.started).is_none()
+            }
             (None, _, Scope::Unit(unit)) => unit.has_ended(),
             (Some(_), None, _) | (None, _, Scope::Task(_) | Scope::Machine) => false,
         }
@@ -78,6 +89,7 @@ impl Holder {
         }
         let is_in_scope = |pid| match &self.scope {
             Scope::Task(task) => processes.sees_files_of(pid, task),
+            Scope::Program(_, task) => descends_from_task(pid, task),
             Scope::Unit(unit) => Unit::of_process(pid).as_ref() == Some(unit),
             Scope::Process(_) | Scope::Machine => false,
         };
@@ -89,7 +101,7 @@ impl Holder {
     /// Whether the end of a process or a unit can release this holder, or change its name.
     pub(super) fn needs_polling(&self) -> bool {
         match self.scope {
-            Scope::Process(_) | Scope::Unit(_) => true,
+            Scope::Program(..) | Scope::Process(_) | Scope::Unit(_) => true,
             Scope::Task(_) => self.reread_at.is_some(),
             Scope::Machine => self.reader.is_some(),
         }
@@ -98,12 +110,38 @@ impl Holder {
     pub(super) fn name(&self) -> String {
         match (&self.scope, self.reader) {
             (Scope::Unit(unit), _) => unit.name(),
+            (Scope::Program(first, task), _) => {
+                let survivor = if first.is_running() { None } else { oldest_survivor(task, first.started) };
+                Self::from(Scope::Process(survivor.unwrap_or(*first))).name()
+            }
             (&Scope::Process(process), _) | (_, Some(process)) => {
                 format!("process {} ({})", process.pid, process.command())
             }
             _ => "an unidentified program".to_owned(),
         }
     }
+}
+
+/// Whether the process has inherited the task's mount, or the variable with its directory. Both outlast the task.
+fn descends_from_task(pid: u32, task: &str) -> bool {
+    let directory = format!("/{task}/secrets");
+    ["mountinfo", "environ"].iter().any(|name| {
+        // Variables may contain secrets, so the buffer must not grow and leave copies behind.
+        let mut bytes = Zeroizing::new(Vec::with_capacity(PROC_FILE_BYTES_MAX + 1));
+        let file = std::fs::File::open(format!("/proc/{pid}/{name}"));
+        let _ = file.and_then(|file| file.take(PROC_FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
+        bytes.windows(directory.len()).any(|part| part == directory.as_bytes())
+    })
+}
+
+/// Finds a process that a task's program has started since `since`, and that has left this worker's control.
+pub(super) fn oldest_survivor(task: &str, since: Ticks) -> Option<Process> {
+    let all = ProcFs::default().all();
+    all.iter()
+        .map(|(&pid, stat)| Process { pid, started: stat.started })
+        .filter(|process| process.started >= since && !lineage(process.pid, &all).any(|pid| pid == std::process::id()))
+        .filter(|process| descends_from_task(process.pid, task) && process.has_memory())
+        .min_by_key(|process| process.started)
 }
 
 /// A process and its ancestors.
@@ -123,15 +161,26 @@ pub(super) struct Sighting {
 
 impl Sighting {
     /// Who may have the value of a file of `service` after this read on the host.
-    pub(super) fn holders_on_host(&self, file: FileId, service: &str, restarted_units: &[String]) -> Vec<Holder> {
-        let units = match (self.process, &self.unit) {
+    pub(super) fn holders_on_host(
+        &self,
+        file: FileId,
+        service: &str,
+        restarted_units: &[String],
+        written_at: Ticks,
+    ) -> Vec<Holder> {
+        // An exiting process may already have left its cgroup.
+        let units = match (self.process.filter(|process| process.has_memory()), &self.unit) {
+            (Some(process), _) if CONTAINER_CLIENTS.contains(&process.command().as_str()) => None,
             // systemd reads on behalf of a unit, so its next read proves nothing.
             (Some(process), _) if process.command() == "systemd" => {
                 self.units_with_environment_file(file, service).filter(|_| process.pid == 1)
             }
-            (None, None) if matches!(file, FileId::Inode { .. }) => {
-                self.units_with_mount().or_else(|| self.starting_units(restarted_units))
-            }
+            (None, None) => match file {
+                FileId::Inode { device, .. } => {
+                    self.units_with_mount(device, written_at).or_else(|| self.starting_units(restarted_units))
+                }
+                FileId::Watch(_) => None,
+            },
             (reader, unit) => {
                 return vec![Holder {
                     scope: unit.clone().map_or(Scope::Machine, Scope::Unit),
@@ -162,24 +211,37 @@ impl Sighting {
         found
     }
 
-    /// Finds the container or unit of a reader that has exited, by a mount that only its processes have.
-    fn units_with_mount(&self) -> Option<BTreeSet<Unit>> {
-        let line_start = format!("{} ", self.mount?);
-        let has_mount = |pid: &u32| {
-            let mounts = std::fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
-            mounts.lines().any(|line| line.starts_with(&line_start))
-        };
-        if has_mount(&1) {
-            return None;
-        }
+    /// Finds the container or unit of a reader that has exited, if it has used a mount that the host does not have. The
+    /// result is empty if all processes with that mount have ended.
+    fn units_with_mount(&self, device: u64, written_at: Ticks) -> Option<BTreeSet<Unit>> {
+        // The kernel reuses the id of a mount at once, so compare its file system too.
+        let (id, device) = (self.mount?.to_string(), format!("{}:{}", major(device), minor(device)));
+        let is_the_mount = |line: &&str| line.split(' ').next() == Some(&id) && line.split(' ').nth(2) == Some(&device);
+        let mounts_of = |pid: u32| std::fs::read_to_string(format!("/proc/{pid}/mountinfo")).ok();
+        let host_mounts = mounts_of(1).filter(|mounts| !mounts.lines().any(|line| is_the_mount(&line)))?;
         let all = ProcFs::default().all();
-        let units: BTreeSet<Unit> =
-            all.keys().copied().filter(has_mount).map(Unit::of_process).collect::<Option<_>>()?;
-        (!units.is_empty()).then_some(units)
+        let (mut units, mut is_container_mount) = (BTreeSet::new(), false);
+        for &pid in all.keys() {
+            let mounts = mounts_of(pid).unwrap_or_default();
+            let Some(line) = mounts.lines().find(is_the_mount) else { continue };
+            // The fourth field is the directory that is mounted.
+            is_container_mount |= line.split(' ').nth(3).is_some_and(|directory| directory.contains("/secrets"));
+            units.insert(Unit::of_process(pid)?);
+        }
+        // For `LoadCredential=`, systemd reads in a mount namespace that ends before the unit's program starts.
+        if !is_container_mount {
+            for (unit, started) in unit_start_times() {
+                let directory = format!(" /run/credentials/{} ", unit.name().replace('\\', "\\134"));
+                if started + UNIT_START >= written_at && host_mounts.contains(&directory) {
+                    units.insert(unit);
+                }
+            }
+        }
+        Some(units)
     }
 
     /// Attributes a reader that has exited to all units that were starting, if one of `restarted_units` is among them.
-    /// `LoadCredential=` and start scripts read files in processes that live for less than a millisecond.
+    /// Start scripts read files in processes that live for less than a millisecond.
     fn starting_units(&self, restarted_units: &[String]) -> Option<BTreeSet<Unit>> {
         if restarted_units.is_empty() {
             return None;
@@ -212,7 +274,11 @@ pub(super) fn started_since(since: Ticks) -> Vec<Holder> {
     recent
         .filter(|(pid, _)| !lineage(**pid, &all).any(|ancestor| ancestor == std::process::id()))
         .map(|(&pid, stat)| Process { pid, started: stat.started })
-        .filter(|process| !process.is_kernel_thread())
-        .map(|process| Scope::Process(process).into())
+        .filter(|process| process.has_memory())
+        .map(|process| {
+            // A worker that an older server has forked, such as a database's, does not make the whole server a suspect.
+            let is_worker = all.get(&process.pid).is_some_and(|stat| stat.is_forked && stat.parent != 1);
+            Unit::of_process(process.pid).filter(|_| !is_worker).map_or(Scope::Process(process), Scope::Unit).into()
+        })
         .collect()
 }

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use wardroom_api::v1::MemoryReceipt;
 
 use super::Opener;
-use super::holders::{Holder, Scope, Sighting, started_since};
+use super::holders::{Holder, Scope, Sighting, oldest_survivor, started_since};
 use super::processes::{ProcFs, Process, ProcessTable, Ticks, boot_id};
 use super::watched_files::FileId;
 use crate::ids::ReceiptKey;
@@ -43,7 +43,7 @@ pub(crate) type MemoryCallback = Arc<dyn Fn(MemoryReceipt) + Send + Sync>;
 pub enum Audience {
     #[default]
     Task,
-    /// The program of the `wardroom run` with this process id and start time.
+    /// A program that outlives its task, by process id and start time: `wardroom run`, or a daemon that a task left.
     Run(u32, u64),
     Host {
         service: String,
@@ -71,6 +71,8 @@ pub(super) enum Message {
     Erased(ReceiptKey, Instant),
     /// `wardroom run` has restarted the program of this task with the newest files.
     Restarted(String, Instant),
+    /// The task that began at this time has lost its process. The sender is dropped once any survivors are reported.
+    ProcessEnded(String, Ticks, oneshot::Sender<()>),
     TaskEnded(String),
     LostEvents,
     /// The worker is stopping. The sender is dropped once everything is reported and saved.
@@ -104,7 +106,7 @@ impl Entry {
     fn widest_scope(&self) -> Scope {
         match self.audience {
             Audience::Task => Scope::Task(self.key.task.clone()),
-            Audience::Run(pid, started) => Scope::Process(Process { pid, started }),
+            Audience::Run(pid, started) => Scope::Program(Process { pid, started }, self.key.task.clone()),
             Audience::Host { .. } => Scope::Machine,
         }
     }
@@ -112,7 +114,7 @@ impl Entry {
     fn holders_after_read(&self, file: FileId, opener: Opener, sighting: &Sighting, processes: &ProcFs) -> Vec<Holder> {
         match (&self.audience, opener) {
             (Audience::Host { service, restarted_units }, _) => {
-                sighting.holders_on_host(file, service, restarted_units)
+                sighting.holders_on_host(file, service, restarted_units, self.written_at)
             }
             // A health check or an `exec` passes nothing to the task's program, but may itself run for long.
             (_, Opener::Other) => {
@@ -281,6 +283,7 @@ impl Memory {
                     });
                 }
             }
+            Message::ProcessEnded(task, started, _done) => self.follow_survivors(&task, started),
             Message::TaskEnded(task) => {
                 for key in self.keys_of(&task) {
                     let Some(place) = self.places.get(&key).cloned() else { continue };
@@ -298,6 +301,23 @@ impl Memory {
                 self.is_saved &= self.entries.values().flatten().all(|entry| entry.audience == Audience::Task);
                 self.check();
             }
+        }
+    }
+
+    /// A process that has left its group outlives its task, whose end is then no proof.
+    fn follow_survivors(&mut self, task: &str, started: Ticks) {
+        let callback = Arc::clone(&self.callback);
+        let mut survivor = None;
+        for key in self.keys_of(task) {
+            self.edit(&key, |entry| {
+                if !entry.holders.is_empty()
+                    && let Some(process) = survivor.get_or_insert_with(|| oldest_survivor(task, started))
+                {
+                    entry.audience = Audience::Run(process.pid, process.started);
+                    entry.holders = [entry.widest_scope().into()].into();
+                    entry.report(&callback);
+                }
+            });
         }
     }
 

@@ -53,6 +53,7 @@ pub use self::memory::Audience;
 use self::memory::{Memory, MemoryCallback, Message};
 pub(crate) use self::processes::boot_id;
 pub use self::processes::process_start_time;
+use self::processes::{ProcFs, ProcessTable, Ticks};
 pub(crate) use self::values_in_use::SavedReads;
 use crate::assignments::AssignedFile;
 use crate::ids::{ReceiptKey, TaskId};
@@ -133,12 +134,14 @@ pub struct TaskReads {
     worker_reads: Arc<Reads>,
     task: String,
     readers: Arc<Readers>,
+    created_at: Ticks,
 }
 
 impl TaskReads {
     pub(crate) fn new(worker_reads: &Arc<Reads>, task: &TaskId, executor: ExecutorKind, audience: Audience) -> Self {
         let readers = Arc::new(Readers { executor, audience, ..Readers::default() });
-        Self { worker_reads: Arc::clone(worker_reads), task: task.to_string(), readers }
+        let created_at = if matches!(**worker_reads, Reads::Kernel(_)) { ProcFs::default().now() } else { 0 };
+        Self { worker_reads: Arc::clone(worker_reads), task: task.to_string(), readers, created_at }
     }
 
     /// Starts watching a newly written file for reads, before the task can see it.
@@ -231,6 +234,15 @@ impl TaskReads {
     pub(crate) fn note_restart(&self) {
         if let Some(thread) = self.event_thread() {
             thread.send_after_queued_reads(Message::Restarted(self.task.clone(), std::time::Instant::now()));
+        }
+    }
+
+    /// Reports any daemon that the task's process has left behind. Call it before the task's last report.
+    pub(crate) async fn report_survivors(&self) {
+        if let Some(thread) = self.event_thread().filter(|_| self.readers.executor == ExecutorKind::Process) {
+            let (done, is_done) = tokio::sync::oneshot::channel();
+            thread.send_after_queued_reads(Message::ProcessEnded(self.task.clone(), self.created_at, done));
+            let _ = tokio::time::timeout(std::time::Duration::from_secs(5), is_done).await;
         }
     }
 

@@ -32,9 +32,10 @@ impl Process {
         std::fs::read_to_string(format!("/proc/{}/comm", self.pid)).unwrap_or_default().trim().to_owned()
     }
 
-    pub(super) fn is_kernel_thread(self) -> bool {
+    /// A kernel thread has no memory, and neither has a process that is exiting.
+    pub(super) fn has_memory(self) -> bool {
         // The first field is the size of the address space.
-        std::fs::read(format!("/proc/{}/statm", self.pid)).is_ok_and(|sizes| sizes.starts_with(b"0 "))
+        std::fs::read(format!("/proc/{}/statm", self.pid)).is_ok_and(|sizes| !sizes.starts_with(b"0 "))
     }
 }
 

@@ -261,6 +261,7 @@ impl TaskRunner {
         }
         // Dropping this guard lets the task that replaces this one start.
         self.workload_ended = None;
+        self.context.reads.report_survivors().await;
 
         let TaskContext { task, shared, log, .. } = &*self.context;
         // End the log first. Erasing the files takes away the values that the log uses for masking.

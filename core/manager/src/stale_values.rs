@@ -86,19 +86,22 @@ fn find_version_in_use(
 /// This applies only to files with `on-change=auto`. It also covers the templates that include the file's value.
 pub(crate) fn may_use_old_value(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
     let is_replaceable = !service.spec.one_off && service.spec.run.executor != Executor::Files;
-    if !is_replaceable {
+    // A task that runs once proves by its end that it is done with a credential, which keeps working until then.
+    let may_finish = service.spec.restart.condition == RestartCondition::None
+        && state.has_working_credential(&file.secret, file.version);
+    if !is_replaceable || may_finish {
         return false;
     }
     let files_with_value = state.file_and_copies_in_templates(task, file);
     files_with_value.iter().any(|file| {
-        file.on_change == OnChange::Auto && (may_be_stale(state, task, file) || lacks_proof(state, service, task, file))
+        file.on_change == OnChange::Auto && (may_be_stale(state, task, file) || lacks_proof(state, task, file))
     })
 }
 
 /// Whether the task may have an earlier credential of `file` in memory, so that only its restart lets wardroom withdraw
-/// that. A task that runs once gives the proof by ending.
-fn lacks_proof(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
-    if service.spec.restart.condition == RestartCondition::None || !state.supports(Feature::MEMORY_COPIES) {
+/// that.
+fn lacks_proof(state: &State, task: &Task, file: &SecretFile) -> bool {
+    if !state.supports(Feature::MEMORY_COPIES) {
         return false;
     }
     let value_of = |number| state.version(&file.secret, number).map(|version| version.fingerprint);

@@ -149,12 +149,6 @@ pub fn retire_after_ms(secret: &Secret) -> u64 {
     secret.retire_after_ms.unwrap_or(DEFAULT_RETIRE_AFTER_MS)
 }
 
-/// The command that sets the secret's accounts again, after they were changed at their database.
-pub fn repair_command(secret: &Secret) -> String {
-    let verb = if secret.current > 0 && secret.schedule.is_some() { "rotate --erase-old" } else { "revoke" };
-    format!("wardroom secret {verb} {}", secret.name)
-}
-
 /// Says where a withdrawn account may still have access, and what to do about each place.
 pub fn remaining_access<'a>(secret: &'a Secret, account: &'a Credential) -> impl Iterator<Item = &'a String> {
     let role_login = secret.database_check.iter().map(|check| &check.role_login).filter(|text| !text.is_empty());

@@ -21,7 +21,6 @@ pub mod keys;
 mod legacy;
 pub mod managers;
 pub mod members;
-pub mod old_values;
 pub mod order;
 pub mod plan_text;
 pub mod rotations;

@@ -10,9 +10,10 @@ use wardroom_api::v1::{
     WatchMessage, change, watch_message,
 };
 
+use crate::copies::old_values;
 use crate::evidence::{self, Evidence};
 use crate::secrets::{self, SecretState};
-use crate::{credentials, grants, members, old_values, rotations};
+use crate::{credentials, grants, members, rotations};
 
 /// Counts the secret files that workers have or should have, by state. Each file is in one category.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

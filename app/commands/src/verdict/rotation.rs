@@ -10,8 +10,8 @@ use wardroom_api::v1::{self, RotationPhase};
 use wardroom_api::{ClusterView, Labeled, RotationMessage, VersionScope};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::config_name::display_name;
-use wardroom_view::copies::{self, ErasureStatus, swarm};
-use wardroom_view::{Capabilities, credentials, format, members, old_values, rotations, secrets, service_status};
+use wardroom_view::copies::{self, ErasureStatus, old_values, swarm};
+use wardroom_view::{Capabilities, credentials, format, members, rotations, secrets, service_status};
 
 use super::delivery::DeliveryStatus;
 use super::{DEFAULT_STALL_TIMEOUT, NO_STALL_TIMEOUT, Verdict, VerdictInputs, leftovers};

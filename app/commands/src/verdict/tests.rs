@@ -148,8 +148,9 @@ fn a_rotation_notes_that_the_old_account_still_works() {
         let change = rotate(&mut view, RotationPhase::Done, |_| {});
         judged(&change, &view, false).notes.into_iter().map(|note| note.text).collect()
     };
-    let note = "the account app_1 of db v1 can still log in; the old credential works until nothing uses it".to_owned();
-    assert!(notes_at(CredentialStage::InUse).contains(&note));
+    let start = "the account app_1 of db v1 can still log in; the old credential works until 1 Jan 01:";
+    let notes = notes_at(CredentialStage::InUse);
+    assert!(notes.iter().any(|note| note.starts_with(start)), "{notes:?}");
     assert!(notes_at(CredentialStage::Disabled).iter().all(|text| !text.contains("app_1")));
 }
 

@@ -850,6 +850,18 @@ pub struct Secret {
     /// absent: the last check of its database found no problem
     #[prost(message, optional, tag = "23")]
     pub database_check: ::core::option::Option<DatabaseCheck>,
+    #[prost(message, repeated, tag = "24")]
+    pub shared_values: ::prost::alloc::vec::Vec<SharedValue>,
+}
+/// A version of another secret that had the same value as `version`, when that was revoked or told to be erased.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharedValue {
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+    #[prost(string, tag = "2")]
+    pub other_secret_id: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub other_version: u32,
 }
 /// The ways in which a database differs from what wardroom has set. Each is a sentence, or empty.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -863,6 +875,9 @@ pub struct DatabaseCheck {
     /// an account will not expire
     #[prost(string, tag = "3")]
     pub expiry: ::prost::alloc::string::String,
+    /// the command that repairs `reverted`
+    #[prost(string, tag = "4")]
+    pub fix: ::prost::alloc::string::String,
 }
 /// A value that works at another system until wardroom withdraws it there: a database account, or a key with a retire hook.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -204,7 +204,9 @@ impl Control for ControlHandler {
         request: Request<v1::TestSourceRequest>,
     ) -> Result<Response<v1::TestSourceResponse>, Status> {
         forward::catch_up_for_read(&self.context).await?;
-        let call = Call::new(self.context.clone(), Caller::from_request(&request), request.get_ref())?;
+        // The test records what it finds at a database.
+        let context = Context { proposer: self.context.proposer.with_forwarding(), ..self.context.clone() };
+        let call = Call::new(context, Caller::from_request(&request), request.get_ref())?;
         Ok(Response::new(source_checks::test(call, request.into_inner()).await?))
     }
 

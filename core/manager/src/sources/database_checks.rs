@@ -9,14 +9,14 @@ use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::credential::{Credential, DatabaseCheck, Kind, Stage, is_same_role};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::ValueExpiry;
+use wardroom_state::model::secret::{ValueExpiry, Version};
 use wardroom_state::{Feature, State};
 
 use crate::context::Context;
 use crate::hooks::SourceOperation;
 use crate::replica::next_change;
-use crate::sources::requests::{SourcePath, current_value};
-use crate::sources::withdrawals;
+use crate::sources::requests::SourcePath;
+use crate::sources::{identities, uses, withdrawals};
 use crate::wire;
 use crate::wire::error::Failure;
 use crate::worklist::{earliest, time_until};
@@ -83,14 +83,13 @@ pub(crate) async fn test(context: &Context, tested: &str) -> Result<(), Failure>
         if !is_same_role(&from, tested) && !super::requests::source_name(&from).eq_ignore_ascii_case(tested) {
             continue;
         }
-        let found = wire::credentials::database_check_to_proto(&check(context, &id, &from).await?);
-        let Some(secret) = context.replica.read(|state| state.secrets().get(&id).map(wire::secret_basics_to_proto))
-        else {
-            continue;
-        };
+        let check = check(context, &id, &from).await?;
+        let found = context.replica.read(|state| {
+            state.secrets().get(&id).map(|secret| wire::credentials::database_check_to_proto(state, secret, &check))
+        });
+        let found = found.unwrap_or_default();
         if !found.reverted.is_empty() {
-            let fix = wardroom_view::credentials::repair_command(&secret);
-            return Err(Failure::precondition(format!("{}: {}; next step: `{fix}`", secret.name, found.reverted)));
+            return Err(Failure::precondition(format!("{}; next step: `{}`", found.reverted, found.fix)));
         }
         if !found.expiry.is_empty() {
             return Err(Failure::precondition(found.expiry));
@@ -129,31 +128,49 @@ async fn compare(
     // Once its source is removed, a database is no longer ours to check.
     let Ok(source) = SourcePath::resolve(context, from) else { return Ok(DatabaseCheck::default()) };
     let found = source.request(context, SourceOperation::Inspect).await?.inspection;
-    let works = |version: &u32| {
-        context.replica.read(|state| state.credential_of(id, *version, Kind::Account).is_some_and(Credential::works))
-    };
-
-    let current = context.replica.read(|state| state.secrets().get(id)?.current);
-    // The account of a replaced version may have a leaked password again, until it is disabled.
-    let mut refused_version = recorded.refused_version.filter(|version| Some(*version) != current);
-    if current.as_ref().is_some_and(works)
-        && let Some(value) = current_value(context, id)?
-    {
-        match SourcePath::resolve(context, from)?.request(context, SourceOperation::TestLogin(value)).await {
-            Ok(reply) if reply.is_login_refused => refused_version = current,
-            Ok(_) => {}
-            // The programs may have used up the account's connections.
-            Err(_) => refused_version = recorded.refused_version,
+    let mut refused_version = None;
+    for version in context.replica.read(|state| valid_passwords(state, id, context.time.now_ms(state))) {
+        let Some(value) = identities::decrypt_version(context, id, &version) else { continue };
+        let is_refused =
+            match SourcePath::resolve(context, from)?.request(context, SourceOperation::TestLogin(value)).await {
+                Ok(reply) => reply.is_login_refused,
+                // The programs may have used up the account's connections.
+                Err(_) => recorded.refused_version == Some(version.number),
+            };
+        // The leader may have begun to disable the account meanwhile.
+        if is_refused && context.replica.read(|state| must_work(state, id, version.number)) {
+            refused_version = Some(version.number);
         }
     }
     let mut enabled = found.enabled_accounts;
     context.replica.read(|state| enabled.retain(|account| should_be_disabled(state, from, account)));
     Ok(DatabaseCheck {
         enabled_again: enabled.into_iter().collect(),
-        refused_version: refused_version.filter(works),
+        refused_version,
         role_login: found.role_login,
         expiry: found.expiry,
     })
+}
+
+/// The versions whose passwords the database should accept, each password once, and the current one first. If it
+/// refuses one, that account may have an earlier password again.
+fn valid_passwords(state: &State, id: &SecretId, now_ms: i64) -> Vec<Version> {
+    let Some(secret) = state.secrets().get(id) else { return Vec::new() };
+    let mut versions: Vec<Version> = Vec::new();
+    for version in secret.versions.values().rev().filter(|version| must_work(state, id, version.number)) {
+        let has_expired = state.value_expiry(id, version.number).is_some_and(|expiry| expiry.at_ms <= now_ms);
+        if !has_expired && versions.iter().all(|newer| newer.fingerprint != version.fingerprint) {
+            versions.push(version.clone());
+        }
+    }
+    versions.sort_by_key(|version| Some(version.number) != secret.current);
+    versions
+}
+
+fn must_work(state: &State, id: &SecretId, version: u32) -> bool {
+    state
+        .credential_of(id, version, Kind::Account)
+        .is_some_and(|account| account.stage == Stage::InUse && uses::must_wait_for_users(account))
 }
 
 /// Whether wardroom has disabled the account, and no secret has been given it since.

@@ -1,29 +1,46 @@
 //! Finds a credential's value in other secrets. Each secret has its own fingerprints, so this needs the plaintext.
 
 use wardroom_keys::SecretBytes;
-use wardroom_state::model::credential::Use;
+use wardroom_state::State;
+use wardroom_state::model::credential::{Identity, Use};
 use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::secret::SharedValue;
 use wardroom_view::time;
 
 use crate::context::Context;
 use crate::sources::{identities, uses};
 
-/// Lists the versions of other secrets that have the value of this version, and are in use.
-pub(crate) fn uses_of_version(context: &Context, id: &SecretId, number: u32) -> Vec<Use> {
-    let version = context.replica.read(|state| state.version(id, number).cloned());
-    let Some(value) = version.and_then(|version| identities::decrypt_version(context, id, &version)) else {
+/// How many other versions are listed for one value.
+const OTHERS_MAX: usize = 20;
+
+/// Lists the versions of other secrets that have the value of this version, and are stored or in use. Those in use come
+/// first.
+pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<SharedValue> {
+    let stored = context.replica.read(|state| state.version(id, version).cloned());
+    let Some(value) = stored.and_then(|stored| identities::decrypt_version(context, id, &stored)) else {
         return Vec::new();
     };
-    let mut uses = versions_with_value(context, &value);
-    uses.retain(|reason| !matches!(reason, Use::OtherSecret { id: other, .. } if other == id));
-    context
-        .replica
-        .read(|state| uses.retain(|reason| uses::is_used_in_other_secret(state, reason, context.time.now_ms(state))));
-    uses
+    let others = versions_with_value(context, &value).into_iter().filter(|(other, _)| other != id);
+    let shared = others.map(|(other_secret, other_version)| SharedValue { version, other_secret, other_version });
+    context.replica.read(|state| {
+        let (used, unused): (Vec<_>, Vec<_>) =
+            shared.partition(|shared| as_use(state, shared, context.time.now_ms(state)).is_some());
+        let kept = unused
+            .into_iter()
+            .filter(|shared| state.version_with_value(&shared.other_secret, shared.other_version).is_some());
+        used.into_iter().chain(kept).take(OTHERS_MAX).collect()
+    })
+}
+
+/// The reason to keep a credential working, if the other secret's version is in use.
+pub(crate) fn as_use(state: &State, shared: &SharedValue, now_ms: i64) -> Option<Use> {
+    let name = state.secret_name(&shared.other_secret).to_owned();
+    let reason = Use::OtherSecret { id: shared.other_secret.clone(), name, version: shared.other_version };
+    uses::is_used_in_other_secret(state, &reason, now_ms).then_some(reason)
 }
 
 /// Lists the versions of all secrets that have or had `value`, with any line ending.
-pub(super) fn versions_with_value(context: &Context, value: &SecretBytes) -> Vec<Use> {
+pub(super) fn versions_with_value(context: &Context, value: &SecretBytes) -> Vec<(SecretId, u32)> {
     let length = identities::trim_value(value).len();
     let may_be_equal = |size: usize| size == value.len() || (length..=length + 2).contains(&size);
     let candidates: Vec<SecretId> = context.replica.read(|state| {
@@ -38,7 +55,7 @@ pub(super) fn versions_with_value(context: &Context, value: &SecretBytes) -> Vec
         context.replica.read(|state| {
             let Some(secret) = state.secrets().get(&id) else { return };
             for version in secret.versions.values().filter(|version| fingerprints.contains(&version.fingerprint)) {
-                found.push(Use::OtherSecret { id: id.clone(), name: secret.name.to_string(), version: version.number });
+                found.push((id.clone(), version.number));
             }
         });
     }
@@ -52,6 +69,15 @@ pub(super) fn shared_fingerprint(context: &Context, value: &SecretBytes) -> [u8;
 
 /// Returns why `value` must not be stored, if the hook of any secret has retired it.
 pub(crate) fn retirement_refusal(context: &Context, value: &SecretBytes) -> Option<String> {
+    let is_being_retired = context.replica.read(|state| {
+        let mut running = state.credentials().filter(|(_, credential)| credential.is_running);
+        running.any(|(key, credential)| {
+            credential.identity == Identity::Key(identities::key_fingerprint(context, &key.secret, value))
+        })
+    });
+    if is_being_retired {
+        return Some("this value is being retired at its provider; get a new one".to_owned());
+    }
     if context.replica.read(|state| state.retired_keys().is_empty()) {
         return None;
     }

@@ -107,10 +107,17 @@ pub(super) async fn record(context: &Context, change: CredentialChange) -> bool 
 /// was committed gives `true`.
 pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
     if context.replica.read(|state| state.credential(key).is_some_and(uses::must_wait_for_users)) {
-        let mut uses = equal_values::uses_of_version(context, &key.secret, key.version);
-        uses.truncate(uses::RECORDED_USES_MAX);
+        let values = equal_values::find(context, &key.secret, key.version);
+        let uses: Vec<Use> = context.replica.read(|state| {
+            let uses =
+                values.iter().filter_map(|shared| equal_values::as_use(state, shared, context.time.now_ms(state)));
+            uses.take(uses::RECORDED_USES_MAX).collect()
+        });
         if !uses.is_empty() {
             return record(context, CredentialChange::Wait { key: key.clone(), uses }).await;
+        }
+        if !values.is_empty() {
+            record(context, CredentialChange::NoteShared { secret: key.secret.clone(), values }).await;
         }
     }
     for change in identities::note_servers(context, &key.secret) {

@@ -1,14 +1,16 @@
 //! Tests when the leader withdraws an old credential, and what it waits for.
 
-use wardroom_state::command::{Command, CredentialChange, ReadReceipt, RetireChange, Statements, StepResult};
-use wardroom_state::model::credential::{CredentialKey, Identity, Kind, Program, Stage, Use};
-use wardroom_state::model::ids::{RotationId, SecretId};
+use std::collections::BTreeMap;
+
+use wardroom_state::command::{Command, CredentialChange, MemoryReceipt, RetireChange, Statements, StepResult};
+use wardroom_state::model::credential::{CredentialKey, Identity, Kind, Stage, Use};
+use wardroom_state::model::ids::{NodeId, RotationId, SecretId, ServiceId};
 use wardroom_state::model::node::NodeState;
 use wardroom_state::model::rotation::RotationSteer;
 use wardroom_state::model::service::{Executor, Mode, OnChange, Reload};
 use wardroom_state::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 
-use super::uses::{self, CONNECTIONS_MS};
+use super::uses;
 use super::withdrawals::{self, NextStep};
 use crate::reconcile::cluster_fixture::{Programs, TestCluster};
 
@@ -22,9 +24,7 @@ fn db() -> SecretId {
     SecretId::new("db")
 }
 
-fn web() -> Program {
-    Program { service: "web".into(), is_restartable: true }
-}
+const HOUR_MS: i64 = 3_600_000;
 
 impl Site {
     fn new(kind: Kind, change: OnChange) -> Self {
@@ -36,6 +36,7 @@ impl Site {
         }
         let mut site = Self { cluster, kind };
         site.track(1);
+        site.change(CredentialChange::SetRetireAfter { secret: db(), ms: 0 });
         site.cluster.service("web", Mode::Global, vec![TestCluster::grant("db", change)]);
         site.settle();
         site
@@ -72,7 +73,7 @@ impl Site {
 
     fn settle(&mut self) {
         self.cluster.settle_in_time();
-        self.cluster.wait_ms(1_000);
+        self.cluster.wait_ms(2_000);
     }
 
     fn key(&self, version: u32) -> CredentialKey {
@@ -98,87 +99,107 @@ impl Site {
         self.cluster.state.credential(&self.key(version)).unwrap().stage
     }
 
-    /// What a worker reports of a version that its programs may have read while its daemon was down.
-    fn forget_reads(&mut self, version: u32) {
-        let task = self.cluster.task_on("w1");
-        let node = self.cluster.state.tasks()[&task].node.clone().unwrap();
-        let reads = vec![ReadReceipt { task, secret: db(), version, target: "db".into(), reading: None }];
-        self.cluster.apply(Command::ReportWithReads {
+    /// Lets the worker prove that none of its programs has the version.
+    fn prove(&mut self, node: &str, version: u32) {
+        let node = NodeId::new(node);
+        let keys = self.cluster.state.file_records().keys().filter(|key| key.node == node).cloned();
+        let memory = keys
+            .map(|key| MemoryReceipt {
+                task: key.task,
+                secret: db(),
+                version,
+                target: key.target,
+                is_released: true,
+                outlives_task: false,
+                programs: Vec::new(),
+            })
+            .collect();
+        self.cluster.apply(Command::ReportWithMemory {
             node,
             tasks: Vec::new(),
             receipts: Vec::new(),
-            reads,
+            reads: Vec::new(),
             inventory: false,
+            swarms: Vec::new(),
+            syncing: BTreeMap::new(),
+            memory,
         });
+    }
+
+    fn boot(&mut self, node: &str, id: &str) {
+        let info = [(wardroom_api::BOOT_ID_FACT.to_owned(), id.to_owned())].into();
+        self.cluster.apply(Command::SetNodeInfo { node: NodeId::new(node), info });
     }
 }
 
 const CLOSED: StepResult = StepResult::Closed { sessions: 0 };
 
 #[test]
-fn a_key_is_retired_once_the_programs_have_read_the_new_one() {
-    let mut site = Site::new(Kind::Key, OnChange::Swap);
-    site.rotate(2);
-    assert_eq!(site.next(), NextStep::RecordUses(site.key(1), vec![Use::Read(web())]));
-    site.cluster.programs = Programs::ReadAgain;
-    site.settle();
-    site.attempt(1, CLOSED);
-    assert_eq!(site.next(), NextStep::Idle(None));
+fn a_read_of_the_new_value_is_not_enough_and_each_worker_has_to_give_its_proof() {
+    for kind in [Kind::Account, Kind::Key] {
+        let mut site = Site::new(kind, OnChange::Swap);
+        site.cluster.programs = Programs::ReadAgain;
+        site.rotate(2);
+        site.prove("w1", 1);
+        assert!(matches!(site.uses(1)[..], [Use::InMemory { service: Some(_), .. }]), "{:?}", site.uses(1));
+        site.prove("w2", 1);
+        site.attempt(1, CLOSED);
+        assert_eq!(site.next(), NextStep::Idle(None));
+    }
 }
 
 #[test]
-fn an_account_stays_enabled_for_hours_unless_its_programs_restart() {
-    let mut site = Site::new(Kind::Account, OnChange::Swap);
+fn a_task_without_a_proof_is_restarted_if_its_grant_allows_that() {
+    let mut site = Site::new(Kind::Key, OnChange::Auto);
     site.cluster.programs = Programs::ReadAgain;
+    let task = site.cluster.task_on("w1");
     site.rotate(2);
-    let uses = site.uses(1);
-    let Some(&Use::Connections { until_ms, .. }) = uses.last() else { panic!("{uses:?}") };
-    assert!((CONNECTIONS_MS - 60_000..CONNECTIONS_MS).contains(&(until_ms - site.cluster.now_ms)));
-    site.cluster.now_ms = until_ms;
-    assert_eq!(site.uses(1), []);
+    assert_ne!(site.cluster.task_on("w1"), task);
+    site.attempt(1, CLOSED);
+}
 
+#[test]
+fn a_program_of_the_host_outlives_its_service_until_a_proof_or_a_reboot() {
+    let mut site = Site::new(Kind::Key, OnChange::Swap);
+    site.boot("w2", "first");
+    site.cluster.update("web", |spec| {
+        spec.run.executor = Executor::Files;
+        spec.run.command.clear();
+        spec.run.reload = Some(Reload::Unit("web".into()));
+    });
+    site.settle();
+    let id = site.cluster.state.find_service("web").unwrap().id.clone();
+    site.cluster.apply(Command::RemoveService { id });
+    site.rotate(2);
+    assert!(site.cluster.state.tasks().is_empty());
+    site.prove("w1", 1);
+    site.boot("w2", "first");
+    assert!(matches!(site.uses(1)[..], [Use::InMemory { service: None, .. }]), "{:?}", site.uses(1));
+    site.boot("w2", "second");
+    assert!(site.cluster.state.file_records().is_empty());
+    site.attempt(1, CLOSED);
+}
+
+#[test]
+fn a_credential_stays_valid_for_a_rollback_unless_it_is_erased_or_needed() {
     let mut site = Site::new(Kind::Account, OnChange::Restart);
+    site.change(CredentialChange::SetRetireAfter { secret: db(), ms: 3_600_000 });
     site.rotate(2);
+    let [Use::TimeToGoBack { until_ms }] = site.uses(1)[..] else { panic!("{:?}", site.uses(1)) };
+    assert!((HOUR_MS - 60_000..HOUR_MS).contains(&(until_ms - site.cluster.now_ms)));
+    site.change(CredentialChange::Wait { key: site.key(1), uses: site.uses(1) });
+    assert_eq!(site.next(), NextStep::Idle(Some(until_ms)));
+    site.cluster.now_ms = until_ms;
     site.attempt(1, CLOSED);
-}
 
-#[test]
-fn a_version_that_may_have_been_read_is_in_use_until_a_later_one_is_read() {
-    let mut site = Site::new(Kind::Key, OnChange::Swap);
-    site.rotate(2);
-    site.forget_reads(2);
     site.rotate(3);
-    assert_eq!((site.uses(1), site.uses(2)), (vec![Use::Read(web())], vec![Use::MaybeRead(web())]));
-    site.cluster.programs = Programs::ReadAgain;
-    site.settle();
-    assert_eq!((site.uses(1), site.uses(2)), (vec![], vec![]));
-}
+    site.change(CredentialChange::NoteNeeded { key: site.key(2) });
+    site.attempt(2, CLOSED);
 
-#[test]
-fn the_restart_of_a_unit_ends_the_doubt() {
-    let mut site = Site::new(Kind::Account, OnChange::Swap);
-    site.cluster.programs = Programs::Unseen;
-    site.cluster.update("web", |spec| {
-        spec.run.executor = Executor::Files;
-        spec.run.command.clear();
-        spec.run.reload = Some(Reload::Command(["systemctl", "restart", "--", "web"].map(str::to_owned).into()));
-    });
+    let rotation = site.start_rotation(4);
+    site.cluster.apply(Command::EraseOld { rotation });
     site.settle();
-    site.rotate(2);
-    assert_eq!(site.uses(1), []);
-}
-
-#[test]
-fn a_program_of_the_host_outlives_its_task() {
-    let mut site = Site::new(Kind::Key, OnChange::Swap);
-    site.cluster.programs = Programs::NeverRead;
-    site.cluster.update("web", |spec| {
-        spec.run.executor = Executor::Files;
-        spec.run.command.clear();
-    });
-    site.settle();
-    site.rotate(2);
-    assert_eq!(site.uses(1), [Use::Read(Program { is_restartable: false, ..web() })]);
+    site.attempt(3, CLOSED);
 }
 
 #[test]
@@ -187,7 +208,7 @@ fn a_node_that_is_down_is_waited_for_without_a_limit() {
         let mut site = Site::new(kind, OnChange::Restart);
         site.cluster.node_state("w2", NodeState::Down);
         site.rotate(2);
-        site.cluster.wait_ms(10 * CONNECTIONS_MS);
+        site.cluster.wait_ms(100 * HOUR_MS);
         assert!(matches!(site.uses(1)[..], [Use::NodeDown { .. }]), "{:?}", site.uses(1));
         site.cluster.node_state("w2", NodeState::Ready);
         site.settle();
@@ -203,7 +224,7 @@ fn a_rendered_file_keeps_its_version_in_use() {
     spec.one_off = true;
     spec.mode = Mode::Replicated(1);
     spec.labels.insert(RENDERED_FILES_LABEL.into(), "/dev/shm/app.conf".into());
-    let id = wardroom_state::model::ids::ServiceId::new("render");
+    let id = ServiceId::new("render");
     site.cluster.apply(Command::CreateService { id: id.clone(), spec });
     site.cluster.rounds();
     site.cluster.apply(Command::RemoveService { id });

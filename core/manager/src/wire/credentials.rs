@@ -3,6 +3,7 @@
 use wardroom_api::v1::{self, CredentialUseEnd};
 use wardroom_state::State;
 use wardroom_state::model::credential::{AccountNotes, Credential, CredentialKey, DatabaseCheck, Kind, Stage, Use};
+use wardroom_state::model::secret::Secret;
 use wardroom_view::time;
 
 pub(crate) fn credential_to_proto(state: &State, key: &CredentialKey, credential: &Credential) -> v1::Credential {
@@ -127,12 +128,33 @@ fn credential_use(end: CredentialUseEnd, text: impl Into<String>, subcommand: &s
     v1::CredentialUse { text: text.into(), command: format!("wardroom {subcommand}"), end: end.into() }
 }
 
-pub(crate) fn database_check_to_proto(check: &DatabaseCheck) -> v1::DatabaseCheck {
+pub(crate) fn database_check_to_proto(state: &State, secret: &Secret, check: &DatabaseCheck) -> v1::DatabaseCheck {
+    let name = &secret.name;
+    let current = secret.current.and_then(|number| state.credential_of(&secret.id, number, Kind::Account));
+    let previous = state.old_credentials(&secret.id).rfind(|(key, old)| {
+        key.kind == Kind::Account && old.works() && current.is_some_and(|current| current.identity != old.identity)
+    });
+    let fix = match (check.refused_version, previous) {
+        (Some(version), _) if Some(version) != secret.current => format!("wardroom secret revoke {name}@{version}"),
+        // A rotation would have to take the previous account away from its programs.
+        (Some(_), Some((key, _))) => format!("wardroom secret rollback {name} --to {}", key.version),
+        _ if secret.current.is_some() && secret.schedule.is_some() => {
+            format!("wardroom secret rotate --erase-old {name}")
+        }
+        _ => {
+            let enabled = state
+                .credentials_of(&secret.id)
+                .rfind(|(_, old)| old.identity.accounts().iter().any(|account| check.enabled_again.contains(*account)));
+            let version = enabled.filter(|_| secret.current.is_some()).map(|(key, _)| format!("@{}", key.version));
+            format!("wardroom secret revoke {name}{}", version.unwrap_or_default())
+        }
+    };
     let enabled = check.enabled_again.iter().map(|account| format!("the disabled account {account} can log in again"));
     let refused = check.refused_version.map(|version| format!("the database refuses the password of v{version}"));
     v1::DatabaseCheck {
         reverted: enabled.chain(refused).collect::<Vec<_>>().join(", and "),
         role_login: check.role_login.clone().unwrap_or_default(),
         expiry: check.expiry.clone().unwrap_or_default(),
+        fix,
     }
 }

@@ -44,7 +44,13 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
         credentials.map(|(key, credential)| credentials::credential_to_proto(state, key, credential)).collect();
     state.rotate_hours(&secret.id).unwrap_or_default().clone_into(&mut proto.rotate_hours);
     proto.retire_after_ms = state.retire_after_ms(&secret.id);
-    proto.database_check = state.database_check(&secret.id).map(credentials::database_check_to_proto);
+    proto.database_check =
+        state.database_check(&secret.id).map(|check| credentials::database_check_to_proto(state, secret, check));
+    proto.shared_values.extend(state.shared_values(&secret.id).map(|shared| v1::SharedValue {
+        version: shared.version,
+        other_secret_id: shared.other_secret.to_string(),
+        other_version: shared.other_version,
+    }));
     proto.due_at_ms = hours::rotation_time_ms(state, secret, state.at_ms()).unwrap_or(0);
     proto.into()
 }
@@ -85,6 +91,7 @@ pub(crate) fn secret_basics_to_proto(secret: &Secret) -> v1::Secret {
         due_at_ms: 0,
         retire_after_ms: None,
         database_check: None,
+        shared_values: Vec::new(),
     })
 }
 

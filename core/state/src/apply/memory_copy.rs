@@ -21,6 +21,7 @@ use crate::event::ObjectKey;
 use crate::model::file_record::{FileRecord, FileRecordKey, MemoryCopy, Readers};
 use crate::model::ids::{NodeId, TaskId};
 use crate::model::secret::VersionState;
+use crate::store::State;
 use crate::store::indexes::MEMORY_COPIES;
 
 /// Starts to track the value of a file that has reached its worker.
@@ -41,8 +42,8 @@ pub(super) fn open_reported(transaction: &mut Transaction<'_>, node: &NodeId, re
         let key = receipt_key(node, receipt);
         if transaction.state.file_records().get(&key).is_some_and(FileRecord::is_live) {
             open(transaction, &key);
-            apply_receipts(transaction, node, std::slice::from_ref(receipt));
         }
+        apply_receipts(transaction, node, std::slice::from_ref(receipt));
     }
 }
 
@@ -81,7 +82,7 @@ pub(super) fn release_ended_tasks(
     let mut keys: Vec<FileRecordKey> = ended.flat_map(|report| transaction.file_record_keys_of(&report.task)).collect();
     if is_inventory {
         let listed: BTreeSet<&TaskId> = reports.iter().map(|report| &report.task).collect();
-        for (key, _) in state.file_records_on(node).filter(|(key, _)| !listed.contains(&key.task)) {
+        for key in keys_on(state, node).filter(|key| !listed.contains(&key.task)) {
             if state.tasks().get(&key.task).is_none_or(|task| task.status.state.is_final()) {
                 keys.push(key.clone());
             }
@@ -108,12 +109,17 @@ pub(super) fn release_after_reboot(
 }
 
 pub(super) fn release_on_node(transaction: &mut Transaction<'_>, node: &NodeId, has_ended: impl Fn(Readers) -> bool) {
-    let keys: Vec<FileRecordKey> = transaction.state.file_records_on(node).map(|(key, _)| key.clone()).collect();
+    let keys: Vec<FileRecordKey> = keys_on(transaction.state, node).cloned().collect();
     for key in keys {
         if transaction.state.secrets.memory_copies.get(&key).is_some_and(|copy| has_ended(copy.readers)) {
             release(transaction, &key);
         }
     }
+}
+
+/// The files on a node, including those whose tasks are no longer on record.
+fn keys_on<'a>(state: &'a State, node: &NodeId) -> impl Iterator<Item = &'a FileRecordKey> + use<'a> {
+    state.indexes.file_records_by_node.get(node).into_iter().flatten()
 }
 
 /// Releases a copy on an admin's word, unless its file has been delivered again.

@@ -308,8 +308,8 @@ impl<'a> Transaction<'a> {
         }
     }
 
-    /// Removes a file record, unless its value may remain as an unconfirmed copy or in a program's memory. Such a record
-    /// must stay, even if its task or secret is removed.
+    /// Removes a file record, unless its value may remain as an unconfirmed copy or in a program's memory. Such a
+    /// record must stay, even if its task or secret is removed.
     pub(super) fn remove_file_record(&mut self, key: &FileRecordKey) {
         if self.state.unconfirmed_copy(key).is_none() && !self.state.secrets.memory_copies.contains_key(key) {
             self.set_reading(key, None);

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::credential::{CredentialKey, DatabaseCheck, Identity, Use};
 use crate::model::ids::{SecretId, VersionId};
+use crate::model::secret::SharedValue;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CredentialChange {
@@ -47,6 +48,8 @@ pub enum CredentialChange {
     NoteCheck { secret: SecretId, check: DatabaseCheck, expected: u64 },
     /// Remembers a retired key, by a fingerprint that is the same in all secrets.
     NoteRetired { fingerprint: [u8; 32] },
+    /// Records that other secrets have values of this one.
+    NoteShared { secret: SecretId, values: Vec<SharedValue> },
 }
 
 impl CredentialChange {
@@ -59,7 +62,8 @@ impl CredentialChange {
             | Self::NoteServer { .. }
             | Self::NoteUnreached { .. }
             | Self::NoteCheck { .. }
-            | Self::NoteRetired { .. } => 9,
+            | Self::NoteRetired { .. }
+            | Self::NoteShared { .. } => 9,
             _ => 8,
         }
     }

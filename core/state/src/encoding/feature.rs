@@ -78,8 +78,6 @@ impl Feature {
     pub const KEEPING_FAILED_DELIVERIES: Self = Self(7);
 
     pub const CREDENTIALS: Self = Self(8);
-    /// A sync task's report reopens the record of a revoked value whose name is back in its Docker Swarm.
-    pub const RESTORED_SWARM_COPIES: Self = Self(8);
     pub const ROTATE_HOURS: Self = Self(8);
     /// The state stores which secrets each task is still copying into its Docker Swarm, as its worker reports them.
     pub const SYNCING_REPORTS: Self = Self(8);
@@ -99,6 +97,9 @@ impl Feature {
     pub const DATABASE_CHECKS: Self = Self(9);
     /// A retired key is refused in every secret, and all versions that have it are destroyed.
     pub const RETIRED_KEYS: Self = Self(9);
+    pub const SHARED_VALUES: Self = Self(9);
+    /// A sync task's report reopens the record of a revoked value whose name is back in its Docker Swarm.
+    pub const RESTORED_SWARM_COPIES: Self = Self(9);
 
     pub fn is_in(self, format: impl Into<u32>) -> bool {
         format.into() >= u32::from(self.0)

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::model::credential::{AccountNotes, Credential, CredentialKey, DatabaseCheck, Identity, Kind, Stage};
 use crate::model::ids::SecretId;
-use crate::model::secret::Secret;
+use crate::model::secret::{Secret, SharedValue};
 use crate::refusal::Refusal;
 use crate::store::State;
 
@@ -65,6 +65,10 @@ impl State {
     /// The last check of the secret's database, if it has found a problem.
     pub fn database_check(&self, secret: &SecretId) -> Option<&DatabaseCheck> {
         self.secrets.database_checks.get(secret)
+    }
+
+    pub fn shared_values(&self, secret: &SecretId) -> impl Iterator<Item = &SharedValue> {
+        self.secrets.shared_values.get(secret).into_iter().flatten()
     }
 
     /// When each key was retired, by a fingerprint that is the same in all secrets.

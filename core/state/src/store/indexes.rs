@@ -53,6 +53,8 @@ pub(crate) struct Indexes {
     /// Tasks with a file of the secret.
     pub(crate) tasks_by_secret: Groups<SecretId, TaskId>,
     pub(crate) file_records_by_task: Groups<TaskId, FileRecordKey>,
+    /// This includes the records that have outlived their tasks.
+    pub(crate) file_records_by_node: Groups<NodeId, FileRecordKey>,
     pub(crate) rotations_by_secret: Groups<SecretId, RotationId>,
     pub(crate) running_rotations: BTreeSet<RotationId>,
     /// Tasks that should run and have no node yet.
@@ -182,6 +184,7 @@ pub(crate) fn hash_all_entries(state: &State) -> SetHash {
     hash_all(&mut hash, ACCOUNT_NOTES, &state.secrets.account_notes);
     hash_all(&mut hash, DATABASE_CHECKS, &state.secrets.database_checks);
     hash_all(&mut hash, RETIRED_KEYS, &state.secrets.retired_keys);
+    hash_all(&mut hash, SHARED_VALUES, &state.secrets.shared_values);
     hash_field(&mut hash, RESTORE_CONFIRMED, &state.restore_confirmed_at_ms, IndexChange::Add);
     hash_all(&mut hash, ERASE_OLD, state.secrets.erase_old.iter().map(|rotation| (rotation, &())));
     hash
@@ -228,6 +231,7 @@ pub(crate) const RETIRE_AFTER: &str = "retire_after";
 pub(crate) const ACCOUNT_NOTES: &str = "account_notes";
 pub(crate) const DATABASE_CHECKS: &str = "database_checks";
 pub(crate) const RETIRED_KEYS: &str = "retired_keys";
+pub(crate) const SHARED_VALUES: &str = "shared_values";
 pub(crate) const SAME_VALUES: &str = "same_values";
 pub(crate) const RESTORE_CONFIRMED: &str = "restore_confirmed";
 pub(crate) const MONITORING: &str = "monitoring";
@@ -412,6 +416,7 @@ impl Id for FileRecordKey {
 
     fn update_indexes(&self, _file_record: &Arc<FileRecord>, indexes: &mut Indexes, change: IndexChange) {
         update_group(&mut indexes.file_records_by_task, &self.task, self, change);
+        update_group(&mut indexes.file_records_by_node, &self.node, self, change);
     }
 }
 

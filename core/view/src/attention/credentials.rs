@@ -54,7 +54,7 @@ fn report_database(secret: &Secret, findings: &mut Findings) {
             Severity::Failure,
             format!("the accounts of {name} were changed at their database"),
             &check.reverted,
-            credentials::repair_command(secret),
+            check.fix.clone(),
         )
     } else if !check.expiry.is_empty() {
         (Severity::Failure, format!("an account of {name} will not expire"), &check.expiry, test)

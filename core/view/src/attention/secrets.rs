@@ -7,10 +7,10 @@ use wardroom_api::v1::{FileRecord, Node, NodeState, Rotation, RotationPhase, Sec
 use wardroom_api::{ClusterView, VersionScope};
 
 use super::{About, Check, Findings, Severity};
-use crate::copies::swarm;
+use crate::copies::{old_values, swarm};
 use crate::secret_index::SecretIndex;
 use crate::secrets::{self, SecretState};
-use crate::{credentials, format, members, old_values, sources, time};
+use crate::{credentials, format, members, sources, time};
 
 /// How long a reachable node may take to confirm an erasure.
 const ERASURE_TIMEOUT_MS: i64 = 5_000;

@@ -48,9 +48,14 @@ fn disable_accounts_step(view: &ClusterView, secret: &Secret, accounts: &[&Crede
     }
     if let Some(check) = secret.database_check.as_ref().filter(|check| !check.reverted.is_empty()) {
         let detail = format!("{}, as after a restore of the database", check.reverted);
-        return Step { has_failed: true, command: credentials::repair_command(secret), ..Step::unknown(goal, detail) };
+        return Step { has_failed: true, command: check.fix.clone(), ..Step::unknown(goal, detail) };
     }
     let names: BTreeSet<&str> = accounts.iter().flat_map(|account| &account.accounts).map(String::as_str).collect();
+    if !view.secrets.contains_key(&secret.id) {
+        let when = format_time(accounts.iter().map(|account| account.since_ms).max().unwrap_or(0));
+        let names = Vec::from_iter(names).join(" and ");
+        return Step::done(goal, format!("{names}: as of {when}; a removed secret's database is no longer checked"));
+    }
     let reached = accounts.last().filter(|account| !account.server.is_empty() && account.unreached.is_empty());
     let server = reached.map(|account| format!(" at {}", account.server)).unwrap_or_default();
     Step::done(goal, format!("{}: the database refuses this password{server}", Vec::from_iter(names).join(" and ")))

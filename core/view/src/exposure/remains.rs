@@ -7,7 +7,7 @@ use wardroom_api::{ClusterView, VersionScope, service_of};
 
 use crate::backups::{self, BackupWithValue};
 use crate::copies::reads;
-use crate::{Capabilities, copies, format, members, time};
+use crate::{Capabilities, copies, evidence, format, time};
 
 /// Something that will still have a value after its erasure, and what to do about it.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -90,7 +90,7 @@ fn may_be_in_use(view: &ClusterView, file: &FileRecord) -> bool {
 
 /// Whether the file's worker cannot say what has become of it.
 pub(super) fn is_unreachable(view: &ClusterView, file: &FileRecord) -> bool {
-    view.nodes.get(&file.node_id).is_none_or(members::is_down)
+    !evidence::is_responding(view, &file.node_id)
 }
 
 /// Whether `service update --force` ends the programs that have read the file.
@@ -103,7 +103,7 @@ pub fn can_restart_readers(view: &ClusterView, file: &FileRecord) -> bool {
 /// Names the programs that may have the file's value, such as `web.1 on ember` or `app.service on ember`.
 pub fn describe_readers(view: &ClusterView, file: &FileRecord) -> String {
     let location = file.memory.as_ref().map_or_else(|| copies::location(view, file), |copy| copy.location.clone());
-    let is_down = view.nodes.get(&file.node_id).is_some_and(members::is_down);
+    let is_down = view.nodes.contains_key(&file.node_id) && is_unreachable(view, file);
     format::with_hostnames(view, &location) + if is_down { " (unreachable)" } else { "" }
 }
 

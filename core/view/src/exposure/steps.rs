@@ -22,6 +22,7 @@ pub enum Goal {
     RemovedFromDocker,
     Erased,
     RemovedFromContainers,
+    NotShared,
     Disabled,
     Disconnected,
     NoOtherAccess,
@@ -40,6 +41,7 @@ impl Goal {
             Self::RemovedFromDocker => "Docker no longer stores the value",
             Self::Erased => "every worker has confirmed the erasure",
             Self::RemovedFromContainers => "no container has the value",
+            Self::NotShared => "no other secret has the value",
             Self::Disabled => "its database account is disabled",
             Self::Disconnected => "the account's sessions have ended",
             Self::NoOtherAccess => "the account has no other way in",
@@ -58,6 +60,7 @@ impl Goal {
             Self::RemovedFromDocker => ("Remove it from Docker", "Removed from Docker"),
             Self::Erased => ("Erase it on the workers", "Erased on the workers"),
             Self::RemovedFromContainers => ("Remove it from the containers", "Removed from the containers"),
+            Self::NotShared => ("Replace it in other secrets", "In no other secret"),
             Self::Disabled => ("Disable the account", "Account disabled"),
             Self::Disconnected => ("End its sessions", "Sessions ended"),
             Self::NoOtherAccess => ("End its other access", "No other access"),
@@ -136,6 +139,7 @@ pub(super) fn steps_to_close(view: &ClusterView, secret: &Secret, leak: &Exposur
     }
     steps.push(destroy_stored_value_step(view, secret, leak));
     steps.push(erase_copies_step(view, secret, leak));
+    steps.extend(other_secrets_step(view, secret, leak));
     steps.extend(credential_steps::withdrawal_steps(view, secret, &leak.credentials));
     steps
 }
@@ -348,6 +352,23 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
         details.push(format!("may still be in {}", list_locations(view, lost)));
     }
     Step { summary: Some(summary), evidence, ..Step::pending(goal, details.join("; ")) }
+}
+
+/// The step for other secrets that still store the leaked value, or whose programs may have it.
+fn other_secrets_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Option<Step> {
+    let shared = secret.shared_values.iter().filter(|shared| leak.versions.contains(&shared.version));
+    let others: BTreeSet<String> = shared
+        .filter_map(|shared| {
+            let other = view.secrets.get(&shared.other_secret_id)?;
+            let versions = remains::versions_with_same_value(other, VersionScope::One(shared.other_version));
+            let is_stored = versions.iter().any(|number| secrets::is_value_stored(view, &other.id, *number));
+            let is_used = !remains::files_in_use(view, &other.id, |number| versions.contains(&number)).is_empty();
+            (is_stored || is_used).then(|| format!("{}@{}", other.name, shared.other_version))
+        })
+        .collect();
+    let command = format!("wardroom secret exposure {}", others.first()?);
+    let detail = format!("it is also the value of {}", copies::abbreviated_list(&Vec::from_iter(others)));
+    Some(Step { command, ..Step::pending(Goal::NotShared, detail) })
 }
 
 fn list_locations(view: &ClusterView, locations: BTreeSet<String>) -> String {

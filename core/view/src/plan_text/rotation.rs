@@ -9,9 +9,9 @@ use wardroom_api::v1::{
 };
 
 use super::line::{MAX_SIMILAR_LINES, PlanLine, merge_similar_lines};
-use crate::copies::{self, swarm};
+use crate::copies::{self, old_values, swarm};
 use crate::order::natural_order;
-use crate::{credentials, format, grants, old_values, secrets, service_status, time};
+use crate::{credentials, format, grants, secrets, service_status, time};
 
 /// If there are more tasks or nodes than this, a line counts them instead of naming them.
 const MAX_NAMES: usize = 8;

@@ -11,13 +11,13 @@ mod revocations;
 pub(crate) mod rotations;
 pub(crate) mod scan;
 mod settings;
+mod shared_values;
 pub(crate) mod source_checks;
 pub(crate) mod unconfirmed_copies;
 
 use wardroom_api::v1;
 use wardroom_keys::SecretBytes;
 use wardroom_state::command::{Command, CreateSecret};
-use wardroom_state::model::credential::Kind;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{EncryptedValue, Schedule, Secret, Version};
 use wardroom_state::refusal::{Noun, Refusal};
@@ -26,7 +26,6 @@ use wardroom_state::{State, validate};
 pub(crate) use self::new_version::rotate;
 pub(crate) use self::revocations::{remove, revoke};
 pub(crate) use self::settings::update;
-use crate::auth::member::Member;
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
 use crate::control::operator_limits;
@@ -108,20 +107,6 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     commands.extend(tracking_commands);
     let index = call.propose_all(commands).await?;
     Ok(v1::CreateSecretResponse { id: id.to_string(), version_id, index })
-}
-
-/// Names the other secrets that use the credential in a version, or in the current one. `effect` follows the version in
-/// each sentence. A member gets none, because plans would let it guess the values of other teams.
-fn shared_value_warnings(call: &Call, id: &SecretId, version: Option<u32>, effect: &str) -> Vec<String> {
-    let number = call.replica.read(|state| {
-        let number = version.or(state.secrets().get(id)?.current)?;
-        (state.has_working_credential(id, number) && Member::for_caller(state, &call.caller).is_none())
-            .then_some(number)
-    });
-    let Some(number) = number else { return Vec::new() };
-    let uses = equal_values::uses_of_version(call, id, number);
-    let texts = uses.iter().map(|reason| wire::credentials::describe_use(reason, "", number, Kind::Key).text);
-    texts.map(|text| format!("v{number} {effect} {text}")).collect()
 }
 
 /// Converts the expiry date of a request, in which 0 stands for none.

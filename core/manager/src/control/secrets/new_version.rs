@@ -6,9 +6,10 @@ use wardroom_state::State;
 use wardroom_state::command::{Command, RotateSecret};
 use wardroom_state::model::ids::{RotationId, SecretId, VersionId};
 use wardroom_state::model::rotation::RotationCause;
-use wardroom_state::model::secret::Template;
+use wardroom_state::model::secret::{SharedValue, Template};
 use wardroom_state::refusal::{Noun, Refusal};
 
+use super::shared_values;
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
 use crate::control::plan::{self, Plan};
@@ -175,7 +176,7 @@ fn plan_rotation(
     };
     let now_ms = call.now_ms();
     let shared_value_warnings =
-        super::shared_value_warnings(call, id, None, "keeps working after the rotation, because");
+        shared_values::warnings(call, id, &shared_current_value(call, id, request), "keeps working until that changes");
 
     call.make_plan(&request.plan_basis, |state, health| {
         let secret = state.find_secret(id.as_str())?;
@@ -201,6 +202,14 @@ fn plan_rotation(
         }
         Ok(plan)
     })
+}
+
+/// Finds the current value in other secrets, if the rotation is going to erase or withdraw it.
+fn shared_current_value(call: &Call, id: &SecretId, request: &v1::RotateSecretRequest) -> Vec<SharedValue> {
+    let ending = call.replica.read(|state| {
+        state.secrets().get(id)?.current.filter(|number| request.erase_old || state.has_working_credential(id, *number))
+    });
+    shared_values::find(call, id, |number| Some(number) == ending)
 }
 
 /// A rotation that is ready to be proposed.
@@ -242,6 +251,11 @@ fn prepare_rotation(
     if request.erase_old {
         call.require(NeedsUpgrade::EraseOld)?;
         commands.push(Command::EraseOld { rotation: id.clone() });
+        commands.extend(shared_values::record_command(
+            call,
+            &secret.id,
+            shared_current_value(call, &secret.id, request),
+        ));
     }
     Ok(NewRotation { id, version_id, commands })
 }

@@ -5,6 +5,7 @@ use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::SecretId;
 
+use super::shared_values;
 use crate::control::call::{Call, CallResult};
 use crate::control::cluster::key_rotation::dek_rotation_started_by;
 use crate::control::plan;
@@ -65,7 +66,8 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
     check_may_change(&call, &request.reference)?;
     let RevokedSecret { id: secret, version, version_index, success_note, untracked_database, is_retry } =
         call.replica.read(|state| RevokedSecret::read(state, &request))?;
-    let warnings = super::shared_value_warnings(&call, &secret, version, "stops working, although");
+    let shared = shared_values::find(&call, &secret, |number| version.is_none_or(|revoked| revoked == number));
+    let warnings = shared_values::warnings(&call, &secret, &shared, "stops working there too");
     let plan = call.make_plan(&request.plan_basis, |state, health| {
         let mut plan = plan::revocation(state, state.find_secret(secret.as_str())?, version, request.shred, health)?;
         for text in warnings {
@@ -81,6 +83,7 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
         None => identities::track_before_revoke(&call, &secret),
         Some(_) => identities::track_stored_versions(&call, &secret),
     };
+    commands.extend(shared_values::record_command(&call, &secret, shared));
     if request.shred {
         commands.push(Command::ShredSecret { secret: secret.clone(), version, expected });
     } else if !is_retry {
@@ -136,6 +139,7 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
         // original may still be running, because programs there may still use the accounts.
         sources::check_may_change_credentials(&call, from)?;
     }
+    accounts::check_may_remove(&call, &secret).await?;
 
     // First record the accounts and keys that have no record yet, because they cannot be identified without the values.
     let mut commands = identities::track_before_revoke(&call, &secret);

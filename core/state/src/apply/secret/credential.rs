@@ -76,6 +76,7 @@ pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &Creden
         CredentialChange::NoteCheck { secret, check, expected } => {
             credential_notes::record_check(transaction, secret, check, *expected)?;
         }
+        CredentialChange::NoteShared { secret, values } => credential_notes::add_shared(transaction, secret, values)?,
         CredentialChange::NoteRetired { fingerprint } => {
             credential_notes::remember_retired_key(transaction, fingerprint);
         }

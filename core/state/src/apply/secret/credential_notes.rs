@@ -7,8 +7,9 @@ use crate::apply::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::credential::{AccountNotes, CredentialKey, DatabaseCheck};
 use crate::model::ids::SecretId;
+use crate::model::secret::SharedValue;
 use crate::refusal::Refusal;
-use crate::store::indexes::{ACCOUNT_NOTES, DATABASE_CHECKS, RETIRE_AFTER, RETIRED_KEYS};
+use crate::store::indexes::{ACCOUNT_NOTES, DATABASE_CHECKS, RETIRE_AFTER, RETIRED_KEYS, SHARED_VALUES};
 
 /// How many retired keys are remembered. Beyond that, the oldest is forgotten.
 const RETIRED_KEYS_MAX: usize = 50_000;
@@ -70,8 +71,18 @@ pub(super) fn remember_retired_key(transaction: &mut Transaction<'_>, fingerprin
     transaction.set_map_entry(RETIRED_KEYS, |state| &mut state.secrets.retired_keys, fingerprint, Some(now_ms));
 }
 
+pub(super) fn add_shared(transaction: &mut Transaction<'_>, id: &SecretId, new: &[SharedValue]) -> Result<(), Refusal> {
+    let versions = &transaction.state.require(id)?.versions;
+    let all = transaction.state.shared_values(id).chain(new);
+    let listed = all.filter(|shared| versions.contains_key(&shared.version)).cloned().collect();
+    transaction.set_map_entry(SHARED_VALUES, |state| &mut state.secrets.shared_values, id, Some(listed));
+    transaction.emit_change(ObjectKey::Secret(id.clone()));
+    Ok(())
+}
+
 /// Deletes the settings and checks of a secret that is being removed.
 pub(super) fn forget_secret(transaction: &mut Transaction<'_>, id: &SecretId) {
     transaction.set_map_entry(RETIRE_AFTER, |state| &mut state.secrets.retire_after, id, None);
+    transaction.set_map_entry(SHARED_VALUES, |state| &mut state.secrets.shared_values, id, None);
     transaction.set_map_entry(DATABASE_CHECKS, |state| &mut state.secrets.database_checks, id, None);
 }

@@ -240,3 +240,12 @@ pub struct RetireAttempt {
     pub failed_at_ms: i64,
     pub error: String,
 }
+
+/// A version of another secret that had the same value as `version`, when that was revoked or told to be erased. Once
+/// the value is destroyed, the two can no longer be compared.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SharedValue {
+    pub version: u32,
+    pub other_secret: SecretId,
+    pub other_version: u32,
+}

@@ -1,0 +1,33 @@
+//! Checks with the real systemd that a key is retired after the last unit that had it has ended, and not before.
+
+use crate::machine::Machine;
+
+const FILES: &str = "/run/wardroom/files/mail";
+
+pub(crate) fn a_key_is_retired_once_all_its_units_have_restarted(m1: &Machine) {
+    m1.ok("mkdir -p /var/lib/wardroom/hooks");
+    m1.write("/var/lib/wardroom/hooks/drop", "#!/bin/sh\ntouch /var/lib/wardroom/hooks/$(cat).retired\n");
+    for (unit, source) in
+        [("mail", "LoadCredential=key:"), ("queue", "EnvironmentFile="), ("other", "EnvironmentFile=")]
+    {
+        let text = format!("[Service]\nType=exec\n{source}{FILES}/key\nExecStart=sleep 9999\nExecReload=true\n");
+        m1.write(&format!("/etc/systemd/system/{unit}.service"), &text);
+    }
+    m1.ok("chmod 700 /var/lib/wardroom/hooks/drop; systemctl daemon-reload");
+    m1.ok("printf KEY=1 | wardroom secret create --retire-hook drop --retire-after 0 key -");
+    m1.ok("wardroom service create --name mail --executor files --secret key --update-monitor 1s \
+           --constraint node.hostname==m1 --restart-unit mail --restart-unit queue");
+    let is_retired = |number: u32| format!("test -e /var/lib/wardroom/hooks/KEY={number}.retired");
+
+    m1.ok("printf KEY=2 | wardroom secret rotate key - --yes");
+    m1.wait_until(&is_retired(1));
+
+    // wardroom was not told of this unit. systemd reads the new file for its reload, but the program keeps its key.
+    m1.ok("systemctl start other; printf KEY=3 | wardroom secret rotate key - --yes; systemctl reload other");
+    m1.ok("wardroom service update --force mail; wardroom service rm mail");
+    m1.wait_until("wardroom status --all | grep 'other.service on m1 may still use it'");
+    assert_ne!(m1.run(&is_retired(2)).code, 0);
+    m1.ok("systemctl stop other");
+    m1.wait_until(&is_retired(2));
+    m1.ok("wardroom secret revoke key --yes; wardroom secret rm key; rm -r /var/lib/wardroom/hooks");
+}
