@@ -29,6 +29,8 @@ pub(crate) struct Intent {
     offers: BTreeMap<String, Offer>,
     /// The keys and logins, by the ids of their versions. An entry stays when its secret is removed.
     pub credentials: BTreeMap<String, Credential>,
+    /// The values that more than one secret has had.
+    shared: BTreeSet<String>,
     /// Whether the database or the provider has been down.
     has_had_outage: bool,
     /// The ids of the versions whose withdrawal an admin has written off.
@@ -116,6 +118,9 @@ impl Intent {
         }
 
         let Some(marker) = self.marker(version).map(str::to_owned) else { return };
+        if self.credentials.values().any(|other| other.marker == marker && other.secret != secret.name) {
+            self.shared.insert(marker.clone());
+        }
         let was_managed = self.credentials.get(&version.id).is_some_and(|credential| credential.is_managed);
         let is_managed = if is_login(&secret.name) {
             !self.written_off.contains(&version.id)
@@ -143,6 +148,16 @@ impl Intent {
 
     pub(crate) fn credential(&self, secret: &str, number: u32) -> Option<&Credential> {
         self.credentials.values().find(|credential| credential.secret == secret && credential.number == number)
+    }
+
+    /// The markers of all values that a secret has had.
+    pub(crate) fn markers_of<'a>(&'a self, secret: &'a str) -> impl Iterator<Item = &'a str> {
+        let credentials = self.credentials.values().filter(move |credential| credential.secret == secret);
+        credentials.map(|credential| credential.marker.as_str())
+    }
+
+    pub(crate) fn is_shared(&self, marker: &str) -> bool {
+        self.shared.contains(marker)
     }
 
     /// The text that a step has last offered for a secret.

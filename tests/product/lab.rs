@@ -1,7 +1,5 @@
 //! Runs command lines in a *lab*: a shell with the functions of `lab.sh`, and the machines that it has started.
 
-use std::cell::RefCell;
-use std::collections::BTreeSet;
 use std::io::{BufRead, BufReader, Write};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -12,10 +10,11 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 use tempfile::NamedTempFile;
 
+use crate::inspector::Inspector;
 use crate::scenario::Capabilities;
 use crate::servers::Servers;
 
-const FUNCTIONS: &str = include_str!("lab.sh");
+const FUNCTIONS: &str = concat!(include_str!("lab.sh"), include_str!("units.sh"));
 /// Longer than any command waits.
 const HANGS_AFTER: Duration = Duration::from_secs(240);
 /// The exit code with which a function of `lab.sh` says that it could not do its work.
@@ -45,17 +44,13 @@ impl Output {
     }
 }
 
-/// The pid and the text of each program that still has an old value, although its worker believes that it has read the
-/// new one. A worker without root mistakes the test's own read of a file for a read by the program.
-pub(crate) type Misread = Rc<RefCell<BTreeSet<(u32, String)>>>;
-
 pub(crate) struct Lab {
     /// The directory that contains the state and the log of each machine.
     pub disks: PathBuf,
     /// The directory that contains the in-memory files of each machine.
     pub memory: PathBuf,
     pub servers: Servers,
-    pub misread: Misread,
+    pub inspector: Rc<Inspector>,
     shell: Child,
     exit_codes: Receiver<String>,
     output: NamedTempFile,
@@ -84,11 +79,12 @@ impl Lab {
         let output = NamedTempFile::new().unwrap();
         let (disks, memory) = (PathBuf::new(), PathBuf::new());
         let mut lab =
-            Self { disks, memory, servers: Servers::default(), misread: Misread::default(), shell, exit_codes, output };
+            Self { disks, memory, servers: Servers::default(), inspector: Rc::default(), shell, exit_codes, output };
         let setup_output = lab.run(setup);
         lab.disks = lab.run("printf %s \"$LAB\"").text.into();
         lab.memory = lab.run("printf %s \"$MEMORY\"").text.into();
         lab.servers = Servers::new(lab.disks.join("provider"), lab.run("printf %s \"$DATABASE\"").text.into());
+        lab.inspector = Rc::new(Inspector::new(&lab.run("printf %s \"$CGROUPS\"").text));
         if setup_output.code == 0 { Ok(lab) } else { Err(setup_output) }
     }
 
@@ -98,6 +94,7 @@ impl Lab {
 
     /// Runs a command line, and calls `watch` repeatedly until it has ended.
     pub(crate) fn run_watching(&self, line: &str, mut watch: impl FnMut()) -> Output {
+        self.inspector.log_out_if_idle();
         let path = self.output.path();
         writeln!(self.shell.stdin.as_ref().unwrap(), "{{ {line}\n}} </dev/null >'{}' 2>&1; echo $?", path.display())
             .unwrap();
@@ -129,6 +126,7 @@ impl Lab {
 impl Drop for Lab {
     /// At the end of its input, the shell removes the lab.
     fn drop(&mut self) {
+        self.inspector.log_out();
         drop(self.shell.stdin.take());
         let _ = self.shell.wait();
     }

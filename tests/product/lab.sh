@@ -1,5 +1,5 @@
 # The machines of the whole-product test, as shell functions. The test types its steps into a shell that has read this
-# file, and so does the script that a failure prints.
+# file and units.sh, and so does the script that a failure prints.
 #
 # n1 is a manager, and the machine on which commands are typed. n2 and n3 are workers or managers. n4 belongs to team a.
 # ci has no daemon, only jobs of a runner. A machine's disk is $LAB/NAME, and its memory is $MEMORY/NAME.
@@ -69,7 +69,7 @@ new_network() {
 # new_lab MANAGERS [swarm]
 new_lab() {
   MANAGERS=$1
-  LAB=$(mktemp -d) MEMORY=$(mktemp -d /dev/shm/lab.XXXXXX) NETWORK= DATABASE=
+  LAB=$(mktemp -d) MEMORY=$(mktemp -d /dev/shm/lab.XXXXXX) NETWORK= DATABASE= CGROUPS=
   LOOPBACK=127.$(($$ / 256 % 255 + 1)).$(($$ % 256))
   export LAB HOME="$LAB"
   trap end_lab EXIT
@@ -78,6 +78,7 @@ new_lab() {
   chmod 711 "$MEMORY"
   echo $IDENTITY >identity
   new_provider
+  prepare_units || return 99
   # The command of `render`: its program loads the file, unless the value is bad.
   RELOAD="! grep -q Bad $MEMORY/n1/rendered/job1 && cp $MEMORY/n1/rendered/job1 $LAB/loaded/job1"
   if is_root; then new_network; fi
@@ -102,6 +103,7 @@ end_lab() {
   if [ -e "$LAB/swarm" ]; then end_swarm >/dev/null 2>&1; fi
   if [ "$DATABASE" ]; then stop_database; rm -rf "$DATABASE"; fi >/dev/null 2>&1
   end_programs "LAB=$LAB"
+  remove_cgroups
   if [ -e "$LAB/has-containers" ]; then
     docker ps --all --quiet --filter "label=lab=$LAB" | xargs -r docker rm --force
   fi >/dev/null 2>&1
@@ -211,6 +213,7 @@ remove_by_force() {
 # Installs a machine anew.
 wipe() {
   signal_daemon $1 KILL
+  stop_units "$1.*"
   end_programs "MACHINE=$MEMORY/$1"
   if [ -e "$LAB/has-containers" ]; then
     docker ps --all --quiet --filter "label=lab=$LAB" | while read -r id; do
@@ -317,6 +320,16 @@ stop_database() {
   wait "$(cat "$LAB/database.pid")"
 }
 
+# dump_database ROLE: the part of a dump that has the accounts of a role.
+dump_database() { "$POSTGRES/pg_dumpall" -h "$DATABASE" -U admin --roles-only | grep " $1_[0-9]" >"$1.sql"; }
+
+# restore_database ROLE: as on a new server, later accounts and all sessions are gone.
+restore_database() {
+  [ -s "$1.sql" ] && [ ! -e "$DATABASE/down" ] || return 0
+  retry sql "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE usename IN ('$1_1', '$1_2');
+    DROP ROLE IF EXISTS $1_1, $1_2; $(cat "$1.sql")"
+}
+
 # print_value SECRET VERSION
 print_value() {
   (exec_on n1 n1 "$WARDROOM" --host "unix://$LAB/n1/socket" run --secret "source=$1@$2" -- \
@@ -378,8 +391,9 @@ end_job() {
 
 add_runner() { w operator add "$@" --role runner >"$1.new" && mv "$1.new" "$1.token"; }
 
-# What the manual says to do about rendered files.
+# What the manual says to do about rendered files. Without --node, the admin vouches for the host programs too.
 erase_rendered() {
+  [ $# != 1 ] || stop_units '*'
   end_job TERM 1 2
   rm -f "$MEMORY"/n1/rendered/*
   w secret write-off "$@" --reason 'removed by hand' --yes
@@ -401,7 +415,7 @@ service_of() {
   esac
   case $executor in
     process) set -- "$@" --env "LAB=$LAB" --env "MACHINE=$MEMORY/{{.Node.Hostname}}" -- sh -c "$PROGRAM" ;;
-    files) set -- "$@" --executor files --reload-cmd true ;;
+    files) set -- "$@" --executor files --reload-cmd "$LAB/reload" ;;
     swarm) set -- "$@" --executor swarm ;;
     container)
       : >"$LAB/has-containers"

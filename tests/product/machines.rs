@@ -5,8 +5,10 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::rc::Rc;
 
-use crate::lab::{Lab, Misread};
+use crate::inspector::Inspector;
+use crate::lab::Lab;
 
 pub(crate) const NODES: [&str; 4] = ["n1", "n2", "n3", "n4"];
 /// The machine on which the jobs of runners run.
@@ -52,7 +54,7 @@ pub(crate) struct Machines {
     pub tasks: BTreeMap<String, TaskDirectory>,
     disks: PathBuf,
     memory: PathBuf,
-    misread: Misread,
+    inspector: Rc<Inspector>,
     programs: OnceCell<Vec<Program>>,
     files: OnceCell<Vec<File>>,
 }
@@ -74,7 +76,7 @@ impl Machines {
             tasks,
             disks: lab.disks.clone(),
             memory: lab.memory.clone(),
-            misread: lab.misread.clone(),
+            inspector: Rc::clone(&lab.inspector),
             programs: OnceCell::new(),
             files: OnceCell::new(),
         }
@@ -97,29 +99,19 @@ impl Machines {
             let mut files = Vec::new();
             for machine in NODES.into_iter().chain([CI]) {
                 for path in files_below(&self.memory.join(machine)) {
-                    if let Ok(text) = fs::read_to_string(&path) {
+                    if let Some(text) = self.read_file(&path) {
                         files.push(File { machine, path, text });
                     }
                 }
-            }
-            if !rustix::process::geteuid().is_root() {
-                self.note_misread();
             }
             files
         })
     }
 
-    /// Records the programs that have an old value while the test has just read the new one from their file. That can
-    /// happen if a fault of a machine delays a rotation.
-    fn note_misread(&self) {
-        for program in self.programs() {
-            for (target, text) in &program.contents {
-                let file = fs::read_to_string(self.tasks[&program.task].path.join(target));
-                if file.is_ok_and(|content| !content.contains(text)) {
-                    self.misread.borrow_mut().insert((program.pid, text.clone()));
-                }
-            }
-        }
+    pub(crate) fn read_file(&self, path: &Path) -> Option<String> {
+        // Workers watch only the files that they deliver.
+        let is_watched = path.iter().any(|component| component == "secrets");
+        if is_watched { self.inspector.read(path) } else { fs::read_to_string(path).ok() }
     }
 
     pub(crate) fn files_with<'a>(&'a self, marker: &'a str) -> impl Iterator<Item = &'a File> {

@@ -2,6 +2,7 @@
 //! wardroom has said with the files and processes of the machines, and with what their [`servers`] accept.
 //!
 //! - `lab.sh` has the machines, as shell functions. [`lab`] types lines into such a shell.
+//! - `units.sh` has their host programs, and [`units`] reads what those have. The [`inspector`] reads the files.
 //! - [`scenario`] draws the [`step`]s of a seed from the [`actions`].
 //! - [`world`] reads the [`machines`], their Docker [`swarm`], and the [`intent`]: what the users have asked for.
 //! - [`model`] is the test's own record of the commands, against which the intent is checked.
@@ -10,6 +11,7 @@
 
 mod actions;
 mod checks;
+mod inspector;
 mod intent;
 mod lab;
 mod machines;
@@ -24,6 +26,7 @@ mod servers;
 mod shrink;
 mod step;
 mod swarm;
+mod units;
 mod values;
 mod world;
 
@@ -31,9 +34,9 @@ use std::io::Write;
 use std::ops::Range;
 use std::path::Path;
 use std::sync::Mutex;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use crate::actions::credentials::has_retire_hook;
+use crate::actions::credentials::{RETIRE, database_restore, erase_old_login, has_retire_hook, new_login};
 use crate::actions::services::{new_service, plain_grant, regrant};
 use crate::lab::Lab;
 use crate::scenario::{Capabilities, Scenario};
@@ -146,7 +149,7 @@ fn a_template_that_was_never_expanded_is_retired() {
     let template = |marker: &str| format!("{marker}/{{{{secret \"x_missing\"}}}}");
     let steps = vec![
         Step::wardroom("secret create x_pw -").with_value("x_pw", "canary0001Qz"),
-        Step::wardroom("secret create --template-driver golang --retire-hook retire x_url -")
+        Step::wardroom(format!("secret create --template-driver golang {RETIRE} x_url -"))
             .with_value("x_url", &template("canary0002Qz"))
             .with_effect(has_retire_hook("x_url", true)),
         new_service("process", "x_app", 1, "", vec![plain_grant("x_pw", "auto")]),
@@ -155,6 +158,49 @@ fn a_template_that_was_never_expanded_is_retired() {
         Step::wardroom("secret rotate x_url -").with_value("x_url", &template("canary0003Qz")).confirmed(),
     ];
     let violations = run::run(&Scenario { capabilities, managers: 1, has_swarm: false, has_database: false, steps });
+    assert!(violations.is_empty(), "{}", violations[0]);
+}
+
+/// No fixed seed concentrates on host programs. Each kind has a key of its own here, so that none protects another.
+#[test]
+fn a_key_works_for_as_long_as_a_host_program_has_it() {
+    let Some(capabilities) = Capabilities::of_this_machine() else { return };
+    let mut steps = vec![
+        Step::wardroom(format!("secret create {RETIRE} x_pw -"))
+            .with_value("x_pw", "canary0001Qz")
+            .with_effect(has_retire_hook("x_pw", true)),
+        new_service("files", "x_app", 1, " --constraint node.hostname==n2", vec![plain_grant("x_pw", "auto")]),
+    ];
+    for (kind, number) in ["rereads", "forks", "once", "crashes", "exports"].into_iter().zip(2..) {
+        let next = format!("canary{number:04}Qz");
+        steps.push(Step::shell(format!("restart_units x_app {kind}")));
+        steps.push(Step::wardroom("secret rotate x_pw - --yes").with_value("x_pw", &next));
+    }
+    steps.extend([
+        Step::shell("stray_cat x_app"),
+        Step::wardroom("service update --force x_app").about("x_app"),
+        Step::wardroom("service rm x_app").about("x_app").with_effect(Effect::Remove("service x_app".into())),
+        Step::shell("stop_units '*'"),
+    ]);
+    let violations = run::run(&Scenario { capabilities, managers: 1, has_swarm: false, has_database: false, steps });
+    assert!(violations.is_empty(), "{}", violations[0]);
+}
+
+/// Few seeds restore a dump with a password whose leak was closed.
+#[test]
+fn a_restore_of_the_database_reopens_a_leak() {
+    let Some(capabilities) = Capabilities::of_this_machine().filter(|capabilities| capabilities.postgres.is_some())
+    else {
+        return;
+    };
+    let steps = vec![
+        new_login("x_login"),
+        Step::shell("dump_database x_login"),
+        erase_old_login("x_login"),
+        database_restore("x_login"),
+        erase_old_login("x_login"),
+    ];
+    let violations = run::run(&Scenario { capabilities, managers: 1, has_swarm: false, has_database: true, steps });
     assert!(violations.is_empty(), "{}", violations[0]);
 }
 
@@ -210,9 +256,10 @@ impl Campaign {
 
     fn passes(&self, seed: u64, capabilities: Capabilities) -> bool {
         let scenario = Scenario::draw(seed, self.steps, capabilities);
+        let started = Instant::now();
         let violations = run::run(&scenario);
         let report = match violations.first() {
-            None => format!("seed {seed}: ok\n"),
+            None => format!("seed {seed}: ok after {:.0?}\n", started.elapsed()),
             Some(first) => {
                 let (short, violation) = shrink::shrink(&scenario, first, self.shrinks_for);
                 let lines: Vec<String> =

@@ -74,7 +74,7 @@ impl Model {
                     }
                 }
                 Effect::Restore => self.restore(),
-                Effect::CancelledValue(_) | Effect::Restart(_) | Effect::WriteOff(_) => {}
+                Effect::CancelledValue(_) | Effect::Restart(_) | Effect::WriteOff(_) | Effect::RestoreDatabase(_) => {}
             }
         }
         if !is_certain {

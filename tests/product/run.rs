@@ -78,6 +78,9 @@ impl Run {
         let plan = step.plan_line().map(|line| self.lab.run(&line));
         let output = self.lab.run_watching(&step.line(), || watch_all(&mut self.checks, &self.lab));
         self.intent.record_step(step, output.code);
+        if step.restored_login().is_some() {
+            self.lab.servers.close_sessions();
+        }
         let finished = FinishedStep { step, before, plan, output };
         trace(&format!(
             "$ {}\n{}-> {} after {:.1?}",
@@ -153,6 +156,7 @@ impl Run {
 }
 
 fn watch_all(checks: &mut [(&'static str, Box<dyn Check>)], lab: &Lab) {
+    lab.inspector.log_out_if_idle();
     for (_, check) in checks {
         check.watch(lab);
     }

@@ -53,6 +53,8 @@ pub(crate) enum Focus {
     /// Keys that come from stack files and `.env` files.
     Imports,
     Logins,
+    /// Keys that host programs read.
+    Hosts,
 }
 
 #[derive(Clone)]
@@ -70,6 +72,7 @@ impl Scenario {
         let managers = if seed.is_multiple_of(3) { 3 } else { 1 };
         let has_swarm = capabilities.starts_engines && seed.is_multiple_of(4);
         let focus = match seed % 5 {
+            0 => Focus::Hosts,
             1 => Focus::Keys,
             2 => Focus::Logins,
             3 => Focus::Imports,
@@ -110,7 +113,7 @@ impl Scenario {
     /// A script that leads to the violation.
     pub(crate) fn script(&self, violation: &Violation) -> String {
         let mut script = String::from("# From the top of the repository, with the variables set as lab.sh says.\n");
-        writeln!(script, ". tests/product/lab.sh\n{}", self.setup()).unwrap();
+        writeln!(script, ". tests/product/lab.sh\n. tests/product/units.sh\n{}", self.setup()).unwrap();
         for step in self.steps.iter().take(violation.step + 1) {
             writeln!(script, "{}", step.line()).unwrap();
         }
@@ -153,6 +156,14 @@ pub(crate) struct Sketch {
     pub backup: Option<Objects>,
     /// The machines that have a fault.
     pub faults: BTreeSet<&'static str>,
+    /// The services that were created with the files executor.
+    pub files_services: BTreeSet<String>,
+    /// The service and the kind of each host program.
+    pub units: BTreeSet<(String, &'static str)>,
+    /// The secret whose accounts are in a dump of the database, and how many versions it had then.
+    pub dump: Option<(String, usize)>,
+    /// The secret whose accounts were restored, until it is rotated for that reason.
+    pub restored_login: Option<String>,
     pub is_database_down: bool,
     pub is_provider_down: bool,
     values: u32,
@@ -167,6 +178,8 @@ pub(crate) struct Objects {
     /// The services whose programs were told to fail.
     pub broken: BTreeSet<String>,
     pub has_runner: bool,
+    /// Whether `n2` is drained.
+    pub is_drained: bool,
     /// The services of the Docker Swarm.
     pub deployed: BTreeSet<&'static str>,
 }
@@ -192,6 +205,10 @@ impl Sketch {
             objects: Objects::default(),
             backup: None,
             faults: BTreeSet::new(),
+            files_services: BTreeSet::new(),
+            units: BTreeSet::new(),
+            dump: None,
+            restored_login: None,
             is_database_down: false,
             is_provider_down: false,
             values: 0,

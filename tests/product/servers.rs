@@ -85,6 +85,14 @@ impl Servers {
         }
     }
 
+    /// Makes [`Self::open_sessions`] try every login again.
+    pub(crate) fn close_sessions(&self) {
+        for login in self.logins.borrow_mut().values_mut() {
+            login.session = None;
+            login.has_tried_session = false;
+        }
+    }
+
     /// Uses a key, or logs in with a new session. The error is the reason of the refusal. Returns `None` if the login
     /// is unknown or the database is down.
     pub(crate) fn log_in(&self, marker: &str) -> Option<Result<(), String>> {

@@ -33,6 +33,8 @@ pub(crate) enum Effect {
     WriteOff(String),
     Backup,
     Restore,
+    /// The accounts of this secret return to their state in a dump of the database.
+    RestoreDatabase(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -180,6 +182,11 @@ impl Step {
 
     pub(crate) fn is_restore(&self) -> bool {
         self.effects.contains(&Effect::Restore)
+    }
+
+    /// The secret whose accounts the step restores from a dump.
+    pub(crate) fn restored_login(&self) -> Option<&str> {
+        if let [Effect::RestoreDatabase(name)] = &self.effects[..] { Some(name) } else { None }
     }
 
     pub(crate) fn offer(&self, name: &str) -> &Offer {

@@ -4,7 +4,7 @@ use wardroom_api::v1::{Availability, NodeState, Service, ServiceSpec, Task, Task
 
 use crate::intent::Intent;
 use crate::lab::Lab;
-use crate::machines::{Machines, TaskDirectory};
+use crate::machines::{File, Machines, TaskDirectory};
 use crate::swarm::{SYNC, Swarm};
 
 pub(crate) struct World {
@@ -48,6 +48,12 @@ impl World {
             let directory = self.machines.tasks.get(&task.id);
             Some(RunningTask { task, service, spec: service.spec.as_ref()?, directory })
         })
+    }
+
+    /// The files that have a value from this secret. If another secret has the same value, only their names tell.
+    pub(crate) fn copies<'a>(&'a self, secret: &'a str, marker: &'a str) -> impl Iterator<Item = &'a File> {
+        let is_shared = self.intent.is_shared(marker);
+        self.machines.files_with(marker).filter(move |file| !is_shared || file.path.ends_with(secret))
     }
 
     /// Whether any secret that the spec grants has a lease.

@@ -7,7 +7,7 @@ use crate::scenario::{Sketch, pick};
 use crate::step::{Disturbs, Effect, Step};
 
 pub(super) const ACTIONS: &[(usize, Action)] =
-    &[(7, fail), (1, lock), (8, remove_by_force), (24, heal), (1, drain), (7, restart_daemon)];
+    &[(7, fail), (1, lock), (8, remove_by_force), (24, heal), (2, drain), (7, restart_daemon)];
 
 const FAULTS_MAX: usize = 2;
 
@@ -76,9 +76,10 @@ fn ending_faults(line: &str) -> Step {
 }
 
 /// Drains or activates `n2`. The other nodes stay active, so that the services can still run.
-fn drain(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+pub(super) fn drain(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     sketch.service(dice)?;
-    let availability = *dice.pick(&["drain", "active"]);
+    sketch.objects.is_drained = !sketch.objects.is_drained;
+    let availability = if sketch.objects.is_drained { "drain" } else { "active" };
     let step = Step::wardroom(format!("node update --availability {availability} n2"));
     let effect = Effect::Set("node n2".to_owned(), "availability", Some(availability.to_owned()));
     Some(step.with_effect(effect).planned().disturbing(Disturbs::Node("n2")))

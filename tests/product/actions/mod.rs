@@ -5,6 +5,7 @@
 mod backups;
 pub(crate) mod credentials;
 pub(crate) mod faults;
+mod hosts;
 mod imports;
 mod jobs;
 mod rotations;
@@ -26,6 +27,7 @@ const ALL: &[&[(usize, Action)]] = &[
     secrets::ACTIONS,
     rotations::ACTIONS,
     services::ACTIONS,
+    hosts::ACTIONS,
     imports::ACTIONS,
     jobs::ACTIONS,
     teams::ACTIONS,
@@ -46,6 +48,7 @@ pub(crate) fn draw(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
         Focus::Keys => credentials::FOR_KEYS,
         Focus::Imports => credentials::FOR_IMPORTS,
         Focus::Logins => credentials::FOR_LOGINS,
+        Focus::Hosts => hosts::FOR_HOSTS,
     };
     let mut actions = ALL.concat();
     actions.extend_from_slice(focused);

@@ -1,6 +1,6 @@
 //! Gives secrets and configs new values, or earlier ones, and has their old values retired.
 
-use super::credentials::has_retire_hook;
+use super::credentials::{RETIRE, has_retire_hook};
 use super::{Action, any_version, is_plain_secret, is_secret, next_text, noun_and_name};
 use crate::random_choices::Dice;
 use crate::scenario::Sketch;
@@ -74,7 +74,7 @@ pub(super) fn set_retire_hook(dice: &Dice, sketch: &mut Sketch) -> Option<Step> 
         is_secret(name, secret) && !is_login(name) && secret.has_retire_hook != turns_on
     })?;
     sketch.objects.secrets.get_mut(&name)?.has_retire_hook = turns_on;
-    let option = if turns_on { "--retire-hook retire" } else { "--retire-off" };
+    let option = if turns_on { RETIRE } else { "--retire-off" };
     let step = Step::wardroom(format!("secret update {option} {name}")).about(&name);
     Some(step.with_effect(has_retire_hook(&name, turns_on)).by_admin())
 }

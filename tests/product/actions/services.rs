@@ -113,6 +113,9 @@ fn create(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
         1 if sketch.capabilities.image.is_some() => "container",
         _ => "process",
     };
+    if executor == "files" {
+        sketch.files_services.insert(name.clone());
+    }
     let mut options = String::new();
     if team == "a" && dice.one_in(2) {
         options += " --constraint node.labels.wardroom.team==a";
@@ -200,7 +203,7 @@ fn roll_back(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     Some(Step::wardroom(format!("service rollback {name}")).about(&name).planned().with_effect(Effect::RollBack(name)))
 }
 
-fn remove(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
+pub(super) fn remove(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let name = sketch.service(dice)?;
     sketch.objects.services.remove(&name);
     Some(Step::wardroom(format!("service rm {name}")).about(&name).with_effect(Effect::Remove(service_object(&name))))

@@ -31,9 +31,17 @@ impl Check for Erased {
 
 impl Erased {
     fn check_gone(&self, turn: &Turn<'_>, marker: &str) -> Verdict {
-        let world = turn.now;
-        if let Some(file) = world.machines.files_with(marker).next() {
+        let (world, name) = (turn.now, &turn.step.names[0]);
+        if let Some(file) = world.copies(name, marker).next() {
             return Err(format!("{marker} is said to be erased, but is in {}", file.path.display()));
+        }
+        let secret = world.intent.view.secret_named(name);
+        if secret.is_some_and(|secret| world.intent.stored_markers(secret).any(|stored| stored == marker)) {
+            return Err(format!("{marker} is said to be erased, but another version still has it"));
+        }
+        // The remaining places do not show from which secret they have the value.
+        if world.intent.is_shared(marker) {
+            return Ok(());
         }
         if let Some(container) = world.swarm.container_with(marker) {
             return Err(format!("{marker} is said to be erased, but is in the Docker Swarm: {container:?}"));
@@ -45,9 +53,6 @@ impl Erased {
             && self.on_disk[machine].contains(marker)
         {
             return Err(format!("{marker} is said to be erased, but is in the state of the former manager {machine}"));
-        }
-        if world.intent.stores(marker) {
-            return Err(format!("{marker} is said to be erased, but another version still has it"));
         }
         Ok(())
     }

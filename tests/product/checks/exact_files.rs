@@ -33,7 +33,8 @@ fn check_task_files(world: &World, running: &RunningTask<'_>) -> Verdict {
     let mut actual = BTreeMap::new();
     if let Some(directory) = running.directory {
         for target in directory.targets() {
-            actual.insert(target.clone(), std::fs::read_to_string(directory.path.join(target)).unwrap_or_default());
+            let text = world.machines.read_file(&directory.path.join(&target));
+            actual.insert(target, text.unwrap_or_default());
         }
     }
     let expected = world.intent.files(running.spec);

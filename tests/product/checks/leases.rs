@@ -15,7 +15,7 @@ impl Check for Leases {
         let intent = &turn.before.intent;
         for secret in intent.view.secrets.values().filter(|secret| secret.lease_ms == SHORT_LEASE_MS) {
             for marker in intent.stored_markers(secret) {
-                let mut files = turn.now.machines.files_with(marker);
+                let mut files = turn.now.copies(&secret.name, marker);
                 if let Some(file) = files.find(|file| !file.is_rendered() && has_become_alone(turn, file.machine)) {
                     return Err(format!(
                         "the lease of {} has expired, but {} has it",

@@ -22,7 +22,7 @@ mod synced;
 
 use wardroom_api::v1::{Secret, Service, ServiceSpec, Task, Version};
 
-use self::credentials::{logins, retired, unfinished, withdrawn};
+use self::credentials::{logins, open_leaks, retired, revived, unfinished, withdrawn};
 use crate::lab::{Lab, Output};
 use crate::step::{Disturbs, Effect, Erases, Step};
 use crate::world::World;
@@ -73,8 +73,7 @@ impl<'a> Turn<'a> {
         if self.before.syncing().is_some_and(|spec| spec.grants.iter().any(|grant| grant.secret_name == name)) {
             return Vec::new();
         }
-        let credentials = self.before.intent.credentials.values().filter(|credential| credential.secret == name);
-        credentials.map(|credential| credential.marker.clone()).collect()
+        self.before.intent.markers_of(name).map(str::to_owned).collect()
     }
 
     /// Whether the step disturbs the node on which the task ran.
@@ -171,6 +170,8 @@ pub(crate) fn all() -> Vec<(&'static str, Box<dyn Check>)> {
         ("refusals", Box::new(refusals::Refusals)),
         ("status", Box::new(status::Status)),
         ("unfinished", Box::new(unfinished::Unfinished)),
+        ("revived", Box::<revived::Revived>::default()),
+        ("open leaks", Box::<open_leaks::OpenLeaks>::default()),
         ("records", Box::<records::Records>::default()),
         ("leaks", Box::new(leaks::Leaks)),
     ]

@@ -61,7 +61,7 @@ impl Records {
                 let Some(marker) = world.intent.marker(version) else { continue };
                 let names = self.history.entry(version.id.clone()).or_default();
                 names.extend(world.intent.readers(secret, version).into_iter().map(str::to_owned));
-                names.extend(machines_with(world, marker).map(str::to_owned));
+                names.extend(machines_with(world, secret, marker).map(str::to_owned));
             }
         }
     }
@@ -90,9 +90,9 @@ impl Records {
 }
 
 /// The machines that have a file with this value. For jobs, that is the name of their runner, as wardroom reports it.
-fn machines_with<'a>(world: &'a World, marker: &'a str) -> impl Iterator<Item = &'static str> {
+fn machines_with<'a>(world: &'a World, secret: &'a Secret, marker: &'a str) -> impl Iterator<Item = &'static str> {
     // A replaced file is erased after a short while, which may have passed during the command.
-    let files = world.machines.files_with(marker).filter(|file| file.path.exists());
+    let files = world.copies(&secret.name, marker).filter(|file| file.path.exists());
     files.map(|file| if file.machine == CI { "cid" } else { file.machine })
 }
 
@@ -102,7 +102,7 @@ fn check_holders(turn: &Turn<'_>, secret: &Secret) -> Verdict {
     let whole = table.text.clone();
     table.text = whole.lines().filter(|row| !row.contains("erasure confirmed")).collect::<Vec<_>>().join("\n");
     let markers = secret.versions.iter().filter_map(|version| turn.now.intent.marker(version));
-    match markers.flat_map(|marker| machines_with(turn.now, marker)).find(|machine| !table.has_word(machine)) {
+    match markers.flat_map(|marker| machines_with(turn.now, secret, marker)).find(|machine| !table.has_word(machine)) {
         Some(machine) => Err(format!("`{line}` does not say that {machine} has it:\n{whole}")),
         None => Ok(()),
     }

@@ -1,12 +1,12 @@
 //! No program is ever refused by the database or the provider, unless a user has asked for that. The test logs in for
 //! each program with the value that the program has read, whenever that value or a server changes.
 
-use std::collections::BTreeSet;
-use std::fs;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::holders::{Holder, holders, written_off};
 use crate::checks::{Check, Turn, Verdict};
 use crate::lab::Lab;
-use crate::machines::{Machines, entries};
+use crate::machines::Machines;
 use crate::model::secret_object;
 use crate::step::{Effect, Step};
 use crate::values::{is_login, markers};
@@ -21,19 +21,15 @@ pub(crate) struct Logins {
     forgotten: BTreeSet<String>,
     /// See [`Turn::written_off_in_swarm`].
     written_off: BTreeSet<String>,
+    /// See [`written_off`].
+    excused: BTreeSet<Holder>,
     /// What the running step withdraws, unless it is refused.
     being_withdrawn: BTreeSet<String>,
     /// The values that the servers have accepted since their counter of changes became `changes`.
     accepted: BTreeSet<String>,
     changes: usize,
-    refusal: Option<String>,
-}
-
-/// A program that has a value.
-#[derive(PartialEq)]
-struct Holder {
-    description: String,
-    marker: String,
+    /// The programs that were refused during the step, with the reasons.
+    refusals: BTreeMap<Holder, String>,
 }
 
 impl Check for Logins {
@@ -46,6 +42,7 @@ impl Check for Logins {
                 }
                 Effect::Remove(object) => *object == secret_object(&credential.secret),
                 Effect::Restore => true,
+                Effect::RestoreDatabase(name) => credential.secret == *name,
                 _ => false,
             });
             self.being_withdrawn.extend(withdrawn.map(|credential| credential.marker.clone()));
@@ -60,7 +57,7 @@ impl Check for Logins {
 
     fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
         let mut withdrawn = std::mem::take(&mut self.being_withdrawn);
-        if turn.step.is_restore() {
+        if turn.step.is_restore() || turn.step.restored_login().is_some() {
             self.forgotten.extend(withdrawn.iter().cloned());
         }
         for credential in turn.before.intent.credentials.values() {
@@ -69,11 +66,12 @@ impl Check for Logins {
                 self.forgotten.insert(credential.marker.clone());
             }
         }
-        if turn.output.is_refusal() {
+        if turn.output.is_refusal() && turn.step.restored_login().is_none() {
             // A command may make some of its changes before another one is refused.
             withdrawn.retain(|marker| !turn.now.intent.stores(marker));
         }
         self.withdrawn.extend(withdrawn);
+        self.excused.extend(written_off(turn));
         self.written_off.extend(turn.written_off_in_swarm());
         self.log_in_for_programs(turn.lab, &turn.now.machines);
         self.take_refusal()
@@ -95,8 +93,10 @@ impl Check for Logins {
 
 impl Logins {
     fn take_refusal(&mut self) -> Verdict {
-        match self.refusal.take() {
-            Some(refusal) => Err(refusal),
+        match std::mem::take(&mut self.refusals).into_iter().find(|(holder, _)| !self.excused.contains(holder)) {
+            Some((holder, reason)) => {
+                Err(format!("{} is refused with {}: {reason}", holder.description, holder.marker))
+            }
             None => Ok(()),
         }
     }
@@ -105,9 +105,8 @@ impl Logins {
         for holder in holders(lab, machines) {
             let Err(reason) = self.log_in(lab, &holder.marker) else { continue };
             // The program may have ended, or read another value, just before its value was withdrawn.
-            if holders(lab, &Machines::read(lab)).contains(&holder) {
-                let Holder { description, marker } = holder;
-                self.refusal.get_or_insert(format!("{description} is refused with {marker}: {reason}"));
+            if holder.still_has_value(lab) {
+                self.refusals.insert(holder, reason);
             }
         }
         self.notice_changes(lab);
@@ -148,7 +147,8 @@ impl Logins {
         for secret in intent.view.secrets.values() {
             let Some(marker) = secret.current_version().and_then(|version| intent.marker(version)) else { continue };
             let is_replaced_if_dead = turn.step.is_restore() && is_login(&secret.name);
-            if self.forgotten.contains(marker) && !is_replaced_if_dead {
+            let is_revoked_elsewhere = intent.is_shared(marker) && self.withdrawn.contains(marker);
+            if is_revoked_elsewhere || (self.forgotten.contains(marker) && !is_replaced_if_dead) {
                 continue;
             }
             if let Err(reason) = self.use_value(turn.lab, marker) {
@@ -164,7 +164,7 @@ impl Logins {
         for file in machines.files().iter().filter(|file| machines.removed != Some(file.machine)) {
             for marker in markers(&file.text) {
                 let Err(reason) = self.log_in(turn.lab, marker) else { continue };
-                if fs::read_to_string(&file.path).is_ok_and(|text| text.contains(marker)) {
+                if machines.read_file(&file.path).is_some_and(|text| text.contains(marker)) {
                     return Err(format!("{marker} in {} is refused: {reason}", file.path.display()));
                 }
             }
@@ -192,29 +192,4 @@ impl Logins {
         }
         Ok(())
     }
-}
-
-/// The programs of tasks and jobs, and those that use rendered files. Reads no file of a task, which a worker would
-/// notice. Leaves out a machine that was removed by force, and the values in [`Lab::misread`].
-fn holders(lab: &Lab, machines: &Machines) -> Vec<Holder> {
-    let mut holders = Vec::new();
-    for program in machines.programs().iter().filter(|program| machines.removed != Some(program.machine)) {
-        let description = format!("the program {} of task {} on {}", program.pid, program.task, program.machine);
-        for text in program.contents.values() {
-            if lab.misread.borrow().contains(&(program.pid, text.clone())) {
-                continue;
-            }
-            for marker in markers(text) {
-                holders.push(Holder { description: description.clone(), marker: marker.to_owned() });
-            }
-        }
-    }
-    for path in entries(&lab.memory.join("n1/rendered")).chain(entries(&lab.disks.join("loaded"))) {
-        let text = fs::read_to_string(&path).unwrap_or_default();
-        for marker in markers(&text) {
-            let description = format!("the program of {}", path.display());
-            holders.push(Holder { description, marker: marker.to_owned() });
-        }
-    }
-    holders
 }

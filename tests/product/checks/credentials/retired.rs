@@ -1,15 +1,16 @@
-//! A replaced key or login stops working once nothing uses it, and the retire hook gets the value of its version.
+//! A replaced key or login stops working without an operator once there is proof that nothing uses it, and the retire
+//! hook gets the value of its version.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
+use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use wardroom_api::v1::{Executor, RotationPhase, Secret, Version};
+use wardroom_api::v1::{Executor, OnChange, RotationPhase, Secret, Version};
 
 use crate::checks::{Check, Turn, Verdict};
 use crate::lab::Lab;
-use crate::machines::CI;
-use crate::values::{is_login, is_password, markers};
+use crate::machines::{CI, entries};
+use crate::units;
+use crate::values::{is_password, markers};
 use crate::world::{RunningTask, World};
 
 /// How long wardroom waits after the first failure of a step. Each further wait is twice as long.
@@ -21,26 +22,20 @@ pub(crate) struct Retired {
     checked: usize,
     /// The values that their servers have refused, so that they need no further check.
     done: BTreeSet<String>,
-    /// The id of a task and the id of a version, for each version that a task was assigned.
+    /// The id of a task and a marker, for each value that a task was assigned.
     assigned: BTreeSet<(String, String)>,
-    /// Every value that a task's program was seen with.
-    reads: BTreeSet<Read>,
+    /// The same for each value that a task's program was seen with.
+    reads: BTreeSet<(String, String)>,
+    /// The tasks of files services, whose readers outlive them.
+    files_tasks: BTreeSet<String>,
     /// The tasks whose programs may have read their files while no daemon watched.
     unwatched: BTreeSet<String>,
     /// The values that may be left in places where nobody can confirm an erasure.
     unconfirmed: BTreeSet<String>,
-    /// What each rendered file had last. Its record outlives the file.
-    rendered: BTreeMap<PathBuf, String>,
+    /// The values that `render` has written into a file. Nobody knows who has read them.
+    rendered: BTreeSet<String>,
     database: Outage,
     provider: Outage,
-}
-
-/// The program of `task` has read the value with `marker` from its file `target`.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct Read {
-    task: String,
-    marker: String,
-    target: String,
 }
 
 /// The last time that a server was down.
@@ -72,15 +67,24 @@ impl Check for Retired {
     fn watch(&mut self, lab: &Lab) {
         self.database.update(lab.servers.is_database_down());
         self.provider.update(lab.servers.is_provider_down());
+        for path in entries(&lab.memory.join("n1/rendered")) {
+            self.rendered.extend(markers(&std::fs::read_to_string(path).unwrap_or_default()).map(str::to_owned));
+        }
     }
 
     fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
         self.remember_tasks(turn.now);
+        self.remember_new_versions(turn);
         self.remember_late_jobs(turn);
         for task in turn.before.intent.view.tasks.values() {
-            if turn.disturbs(task) {
+            // A command, such as a drain, leaves the daemon running.
+            if turn.disturbs(task) && !turn.step.is_command() {
                 self.unwatched.insert(task.id.clone());
             }
+        }
+        if let Some(name) = turn.step.restored_login() {
+            // A revived password needs an operator.
+            self.done.extend(turn.before.intent.markers_of(name).map(str::to_owned));
         }
         if turn.step.is_restore() {
             self.unconfirmed
@@ -97,10 +101,10 @@ impl Check for Retired {
         if !world.intent.is_current || !world.machines.faults.is_empty() {
             return Ok(());
         }
-        for (id, credential) in world.intent.credentials.iter().filter(|(_, credential)| credential.is_managed) {
+        for credential in world.intent.credentials.values().filter(|credential| credential.is_managed) {
             let marker = &credential.marker;
             let outage = if is_password(marker) { &self.database } else { &self.provider };
-            if self.done.contains(marker) || outage.delays_steps() || self.may_wait(world, id, marker) {
+            if self.done.contains(marker) || outage.delays_steps() || self.may_wait(turn, marker) {
                 continue;
             }
             match turn.lab.servers.remaining_access(marker) {
@@ -117,12 +121,6 @@ impl Check for Retired {
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         let intent = &turn.now.intent;
-        if let Some(name) = turn.written_off_secret() {
-            for credential in intent.credentials.values().filter(|credential| credential.secret == name) {
-                self.rendered.retain(|path, text| path.exists() || !text.contains(&credential.marker));
-            }
-        }
-
         let runs = turn.lab.servers.revocations();
         let new_runs = &runs[self.checked..];
         self.checked = runs.len();
@@ -143,19 +141,29 @@ impl Retired {
     fn remember_tasks(&mut self, world: &World) {
         let view = &world.intent.view;
         for task in view.tasks.values() {
-            for file in &task.files {
-                if let Some(secret) = view.secrets.get(&file.secret_id)
-                    && let Some(version) = secret.version(file.version)
-                {
-                    self.assigned.insert((task.id.clone(), version.id.clone()));
-                }
-            }
+            let versions =
+                task.files.iter().filter_map(|file| view.secrets.get(&file.secret_id)?.version(file.version));
+            let assigned = versions.filter_map(|version| world.intent.marker(version));
+            self.assigned.extend(assigned.map(|marker| (task.id.clone(), marker.to_owned())));
+        }
+        for (service, _) in world.intent.specs().filter(|(_, spec)| spec.executor() == Executor::Files && !spec.one_off)
+        {
+            self.files_tasks.extend(view.tasks_of_service(&service.id).map(|task| task.id.clone()));
         }
         for program in world.machines.programs() {
-            for (target, text) in &program.contents {
-                for marker in markers(text) {
-                    let read = Read { task: program.task.clone(), marker: marker.to_owned(), target: target.clone() };
-                    self.reads.insert(read);
+            let read = program.contents.values().flat_map(|text| markers(text));
+            self.reads.extend(read.map(|marker| (program.task.clone(), marker.to_owned())));
+        }
+    }
+
+    /// Counts each new version as assigned to the tasks that follow its secret. If its rotation was rolled back, the
+    /// test has never seen it there.
+    fn remember_new_versions(&mut self, turn: &Turn<'_>) {
+        let (before, now) = (&turn.before.intent, &turn.now.intent);
+        for (_, new) in now.credentials.iter().filter(|(id, _)| !before.credentials.contains_key(*id)) {
+            for RunningTask { task, spec, .. } in turn.before.running() {
+                if spec.grants.iter().any(|grant| grant.secret_name == new.secret && grant.pinned == 0) {
+                    self.assigned.insert((task.id.clone(), new.marker.clone()));
                 }
             }
         }
@@ -168,75 +176,78 @@ impl Retired {
         for (service, spec) in turn.now.intent.specs().filter(|(_, spec)| spec.one_off) {
             for task in now.tasks_of_service(&service.id).filter(|task| !before.tasks.contains_key(&task.id)) {
                 let versions = spec.grants.iter().filter_map(|grant| turn.before.intent.version(grant));
-                self.assigned.extend(versions.map(|version| (task.id.clone(), version.id.clone())));
+                let assigned = versions.filter_map(|version| turn.before.intent.marker(version));
+                self.assigned.extend(assigned.map(|marker| (task.id.clone(), marker.to_owned())));
             }
         }
     }
 
     fn remember_files(&mut self, world: &World) {
         for file in world.machines.files() {
-            if file.is_rendered() {
-                self.rendered.insert(file.path.clone(), file.text.clone());
-            } else if file.machine == CI || world.machines.removed == Some(file.machine) {
+            if file.machine == CI || world.machines.removed == Some(file.machine) {
                 self.unconfirmed.extend(markers(&file.text).map(str::to_owned));
             }
         }
     }
 
-    /// Whether wardroom has a reason to leave the version with this id working.
-    fn may_wait(&self, world: &World, id: &str, marker: &str) -> bool {
-        let intent = &world.intent;
-        let mut secrets = intent.view.secrets.values();
-        let Some(secret) = secrets.find(|secret| secret.versions.iter().any(|version| version.id == id)) else {
-            return false;
-        };
+    /// Whether wardroom has a reason to leave a value working.
+    fn may_wait(&self, turn: &Turn<'_>, marker: &str) -> bool {
+        let world = turn.now;
         // A revocation waits for nothing.
-        if !intent.stores(marker) {
+        if !world.intent.stores(marker) {
             return false;
         }
-        let Some(current) = secret.current_version() else { return true };
-        let phase = intent.view.rotation_of_secret(&secret.id).map(wardroom_api::v1::Rotation::phase);
-        let is_settled = matches!(phase, Some(RotationPhase::Done | RotationPhase::RolledBack));
-        let versions: Vec<&Version> =
-            secret.versions.iter().filter(|version| intent.marker(version) == Some(marker)).collect();
         // Without a sync, nobody learns that the Swarm's services have ended.
         let may_be_in_swarm = match world.syncing() {
             Some(_) => world.swarm.container_with(marker).is_some(),
             None => !world.swarm.list("secrets").is_empty(),
         };
-        !is_settled
-            || intent.marker(current) == Some(marker)
-            || is_pinned(world, secret, &versions)
-            || intent.view.services_granted(&secret.id).any(|service| world.is_stuck(service))
+        world.intent.view.secrets.values().any(|secret| may_deliver(world, secret, marker))
             || world.machines.files_with(marker).next().is_some()
-            || self.rendered.values().any(|text| text.contains(marker))
+            || self.rendered.contains(marker)
             || self.unconfirmed.contains(marker)
-            || world.running().any(|running| self.may_use(world, &running, secret, &versions))
+            || world.running().any(|running| self.may_be_in_task(turn.lab, &running, marker))
+            || self.may_be_on_host(turn.lab, marker)
             || may_be_in_swarm
     }
 
-    /// Whether the program of a task may still use the value that these versions share, as far as wardroom can know.
-    fn may_use(&self, world: &World, running: &RunningTask<'_>, secret: &Secret, versions: &[&Version]) -> bool {
-        let task = &running.task.id;
-        let marker = world.intent.marker(versions[0]).unwrap();
-        let was_assigned = versions.iter().any(|version| self.assigned.contains(&(task.clone(), version.id.clone())));
-        let reads: Vec<&Read> = self.reads.iter().filter(|read| read.task == *task && read.marker == marker).collect();
-        if !was_assigned && reads.is_empty() {
-            return false;
-        }
-
-        // The test cannot see what jobs and services of the files executor have read.
-        let is_unknown = running.spec.one_off || running.spec.executor() == Executor::Files;
-        // Other processes of the task may keep a login for hours.
-        let lingers = is_login(&secret.name) && running.spec.executor() != Executor::Swarm;
-        // Only a later read of the same file shows that a program no longer uses a value.
-        let program = world.machines.programs().iter().find(|program| program.task == *task);
-        let has_replaced_value = reads.iter().all(|read| {
-            let latest = program.and_then(|program| program.contents.get(&read.target));
-            latest.is_some_and(|text| !text.contains(marker))
-        });
-        is_unknown || lingers || self.unwatched.contains(task) || !has_replaced_value
+    /// Whether a task may have read the value. Its program reads through a child, so only its end is proof then.
+    fn may_be_in_task(&self, lab: &Lab, running: &RunningTask<'_>, marker: &str) -> bool {
+        let RunningTask { task, spec, .. } = running;
+        let key = (task.id.clone(), marker.to_owned());
+        // After a signal, the program may have had the value too briefly for the test to see it.
+        let is_signalled = spec.grants.iter().any(|grant| grant.on_change() == OnChange::Signal);
+        let is_unknown = spec.one_off || is_signalled || !self.knows_readers(lab, &task.id);
+        self.reads.contains(&key) || (is_unknown && self.assigned.contains(&key))
     }
+
+    /// Whether a unit has the value, or a files service has had a reader for which there can be no proof.
+    fn may_be_on_host(&self, lab: &Lab, marker: &str) -> bool {
+        let mut unknown = self.files_tasks.iter().filter(|task| !self.knows_readers(lab, task));
+        unknown.any(|task| self.assigned.contains(&(task.clone(), marker.to_owned())))
+            || units::is_untraced(lab, marker)
+            || units::processes(lab).iter().any(|process| process.text.contains(marker))
+    }
+
+    fn knows_readers(&self, lab: &Lab, task: &str) -> bool {
+        lab.inspector.has_cgroup() && !self.unwatched.contains(task)
+    }
+}
+
+/// Whether a secret has the value, and may still give it to a task.
+fn may_deliver(world: &World, secret: &Secret, marker: &str) -> bool {
+    let intent = &world.intent;
+    let versions: Vec<&Version> =
+        secret.versions.iter().filter(|version| intent.marker(version) == Some(marker)).collect();
+    if versions.is_empty() {
+        return false;
+    }
+    let Some(current) = secret.current_version() else { return true };
+    let phase = intent.view.rotation_of_secret(&secret.id).map(wardroom_api::v1::Rotation::phase);
+    !matches!(phase, Some(RotationPhase::Done | RotationPhase::RolledBack))
+        || intent.marker(current) == Some(marker)
+        || is_pinned(world, secret, &versions)
+        || intent.view.services_granted(&secret.id).any(|service| world.is_stuck(service))
 }
 
 /// Whether the current or the previous spec of any service pins one of these versions of a secret.

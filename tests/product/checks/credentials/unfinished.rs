@@ -17,7 +17,11 @@ impl Check for Unfinished {
                 continue;
             }
             let status = status.get_or_insert_with(|| turn.lab.run("w status --all --format json"));
-            if status.text.contains(&format!("retire/{}/v", credential.secret)) {
+            // Any secret that has had the value may be the one to withdraw it.
+            let secrets =
+                intent.credentials.values().filter(|other| other.marker == *marker).map(|other| &other.secret);
+            let mut findings = secrets.flat_map(|name| [format!("retire/{name}/v"), format!("database/{name}")]);
+            if findings.any(|finding| status.text.contains(&finding)) {
                 continue;
             }
             // The step may have been finished meanwhile.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::v1::AuditRecord;
 
 use crate::checks::{Check, Turn, Verdict};
-use crate::intent::{Credential, audit_records};
+use crate::intent::{Credential, audit_records, is_stored};
 use crate::model::secret_object;
 use crate::step::Effect;
 
@@ -24,6 +24,10 @@ impl Check for Withdrawn {
     fn at_once(&mut self, turn: &Turn<'_>) -> Verdict {
         let erased = turn.erased_versions();
         let intent = &turn.before.intent;
+        if let Some(name) = turn.step.restored_login() {
+            // These statements were true when they were made. The leak reports are checked anew.
+            self.claims.retain(|claimed, _| intent.markers_of(name).all(|marker| marker != claimed));
+        }
         for (id, credential) in intent.credentials.iter().filter(|(_, credential)| credential.is_managed) {
             let mut existing_versions = intent.view.secrets.values().flat_map(|secret| &secret.versions);
             let is_removed = turn.output.code == 0
@@ -78,8 +82,8 @@ impl Withdrawn {
         if let Some(record) = records.last() {
             self.last_sequence = record.sequence;
         }
-        // The records of a backup were checked when they were written.
-        if turn.step.is_restore() {
+        // The records of a backup were checked when they were written. A dump may have undone the latest ones.
+        if turn.step.is_restore() || turn.step.restored_login().is_some() {
             return Ok(());
         }
         for record in records.iter().filter(|record| record.outcome == "ok") {
@@ -104,7 +108,7 @@ impl Withdrawn {
             for version in secret.versions.iter().filter(|version| version.number != secret.current) {
                 let Some(credential) = intent.credentials.get(&version.id) else { continue };
                 let marker = &credential.marker;
-                let is_worth_asking = !intent.stores(marker) || turn.step.erases.is_some();
+                let is_worth_asking = !is_stored(version) || turn.step.erases.is_some();
                 if !credential.is_managed || !is_worth_asking || self.claims.contains_key(marker) {
                     continue;
                 }
