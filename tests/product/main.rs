@@ -173,7 +173,7 @@ fn a_key_works_for_as_long_as_a_host_program_has_it() {
     ];
     for (kind, number) in ["rereads", "forks", "once", "crashes", "exports"].into_iter().zip(2..) {
         let next = format!("canary{number:04}Qz");
-        steps.push(Step::shell(format!("restart_units x_app {kind}")));
+        steps.push(Step::shell(format!("restart_unit x_app {kind} n2")));
         steps.push(Step::wardroom("secret rotate x_pw - --yes").with_value("x_pw", &next));
     }
     steps.extend([

@@ -61,16 +61,18 @@ prepare_units() {
 
 remove_cgroups() { [ -z "$CGROUPS" ] || retry find "$CGROUPS" -depth -type d -delete; }
 
-# restart_units SERVICE KIND: starts the program anew on each machine that has the service's files.
-restart_units() {
+# restart_unit SERVICE KIND NODE: starts the program anew on this node, or else on another that has the files. It runs
+# on only one, because a twin would keep its values valid when wardroom loses track of it.
+restart_unit() {
   local node files unit cgroup
   stop_units "*.$1.$2" || return 99
-  for node in $NODES; do
+  for node in $3 $NODES; do
     files=$LAB/$node/socket.files/$1 unit=$LAB/units/$node.$1.$2 cgroup=${CGROUPS:+$CGROUPS/$node.$1.$2.service}
     [ -d "$files" ] || continue
     mkdir "$unit" $cgroup && mkfifo "$unit/reloads" "$unit/idle" && ln -s "$files" "$unit/files" || return 99
     UNIT=$unit CGROUP=$cgroup FILES=$files KIND=$2 sh -c "$HOST_PROGRAM" >/dev/null 2>&1 &
-    retry test -e "$unit/ready" || return 99
+    retry test -e "$unit/ready"
+    return
   done
 }
 

@@ -21,7 +21,7 @@ pub(super) const FOR_HOSTS: &[(usize, Action)] = &[
     (10, stray_cat),
     (110, rotations::rotate),
     (40, services::restart),
-    (25, faults::drain),
+    (45, faults::drain),
     (8, services::remove),
     (6, secrets::revoke_version),
     (10, credentials::copy_key),
@@ -30,7 +30,7 @@ pub(super) const FOR_HOSTS: &[(usize, Action)] = &[
 
 const KINDS: &[&str] = &["once", "exports", "rereads", "forks", "crashes"];
 
-/// Gives a key or a login to a files service.
+/// Gives a key or a login to a files service on two machines.
 pub(super) fn create_service(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     if sketch.objects.services.iter().any(|(name, granted)| name.starts_with("x_host") && !granted.is_empty()) {
         return None;
@@ -39,7 +39,7 @@ pub(super) fn create_service(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
         sketch.secret(dice, |name, secret| is_login(name) || (secret.has_retire_hook && secret.input.is_none()))?;
     let name = format!("x_host{}", sketch.number());
     let on_change = *dice.pick(&["auto", "auto", "swap", "restart"]);
-    let step = new_service("files", &name, dice.between(1, 3), "", vec![plain_grant(&secret, on_change)]);
+    let step = new_service("files", &name, 2, "", vec![plain_grant(&secret, on_change)]);
     sketch.files_services.insert(name.clone());
     sketch.objects.services.insert(name, vec![secret]);
     Some(step)
@@ -62,14 +62,19 @@ fn start(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
 
 fn start_for(dice: &Dice, sketch: &mut Sketch, service: String) -> Step {
     let kind = *dice.pick(KINDS);
-    let step = Step::shell(format!("restart_units {service} {kind}"));
+    let step = restart_unit(dice, &service, kind);
     sketch.units.insert((service, kind));
     step
 }
 
 fn restart(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {
     let (service, kind) = pick(dice, &sketch.units)?;
-    Some(Step::shell(format!("restart_units {service} {kind}")))
+    Some(restart_unit(dice, service, kind))
+}
+
+/// Prefers the node that gets drained.
+fn restart_unit(dice: &Dice, service: &str, kind: &str) -> Step {
+    Step::shell(format!("restart_unit {service} {kind} {}", dice.pick(&["n2", "n2", "n2", "n3"])))
 }
 
 fn stop(dice: &Dice, sketch: &mut Sketch) -> Option<Step> {

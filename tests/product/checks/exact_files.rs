@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::v1::TaskState;
+use wardroom_api::v1::{Executor, TaskState};
 
 use super::{Check, Turn, Verdict};
 use crate::machines::File;
@@ -19,6 +19,7 @@ impl Check for ExactFiles {
         }
         for running in world.running().filter(|running| world.must_be_exact(running.service)) {
             check_task_files(world, &running)?;
+            check_replaced_files(world, &running)?;
         }
         for file in world.machines.files() {
             if !file.is_rendered() && world.machines.works(file.machine) {
@@ -42,6 +43,19 @@ fn check_task_files(world: &World, running: &RunningTask<'_>) -> Verdict {
         return Err(format!("{} has {actual:?} in place of {expected:?}", running.task.name));
     }
     Ok(())
+}
+
+/// Checks that a files service has erased its replaced files. No credential is withdrawn before that, so without this
+/// wait, later steps would often end a host program before it could be harmed.
+fn check_replaced_files(world: &World, running: &RunningTask<'_>) -> Verdict {
+    let is_files_service = running.spec.executor() == Executor::Files && !running.spec.one_off;
+    let Some(directory) = running.directory.filter(|_| is_files_service) else { return Ok(()) };
+    let expected = world.intent.files(running.spec);
+    let mut files = world.machines.files().iter().filter(|file| file.path.starts_with(&directory.path));
+    match files.find(|file| markers(&file.text).any(|marker| expected.values().all(|text| !text.contains(marker)))) {
+        Some(file) => Err(format!("{} was replaced, but is not erased", file.path.display())),
+        None => Ok(()),
+    }
 }
 
 /// Checks that a file contains only values of secrets that its task is granted. This holds for a stuck service too: it
