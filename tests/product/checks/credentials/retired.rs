@@ -121,6 +121,12 @@ impl Check for Retired {
 
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         let intent = &turn.now.intent;
+        if let Some(name) = turn.written_off_secret() {
+            self.rendered.retain(|rendered| {
+                intent.is_shared(rendered) || intent.markers_of(name).all(|marker| marker != rendered)
+            });
+        }
+
         let runs = turn.lab.servers.revocations();
         let new_runs = &runs[self.checked..];
         self.checked = runs.len();
