@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use wardroom_api::RENDERED_FILES_LABEL;
 use wardroom_api::v1::{Executor, OnChange, RotationPhase, Secret, Version};
 
 use crate::checks::{Check, Turn, Verdict};
@@ -155,6 +156,11 @@ impl Retired {
         for (service, _) in world.intent.specs().filter(|(_, spec)| spec.executor() == Executor::Files && !spec.one_off)
         {
             self.files_tasks.extend(view.tasks_of_service(&service.id).map(|task| task.id.clone()));
+        }
+        // A value whose rotation is rolled back may be in a rendered file too briefly for the test to see it.
+        for running in world.running().filter(|running| running.spec.labels.contains_key(RENDERED_FILES_LABEL)) {
+            let assigned = self.assigned.iter().filter(|(task, _)| *task == running.task.id);
+            self.rendered.extend(assigned.map(|(_, marker)| marker.clone()));
         }
         for program in world.machines.programs() {
             let read = program.contents.values().flat_map(|text| markers(text));
