@@ -9,7 +9,7 @@ use std::os::unix::fs::MetadataExt;
 
 use rustix::fs::{major, minor};
 use serde::{Deserialize, Serialize};
-use zeroize::Zeroizing;
+use wardroom_keys::SecretBytes;
 
 use super::processes::{EVENT_DELAY, PARENTS_MAX, ProcFs, Process, ProcessStat, ProcessTable, Ticks};
 use super::units::{Unit, environment_files};
@@ -127,10 +127,10 @@ fn descends_from_task(pid: u32, task: &str) -> bool {
     let directory = format!("/{task}/secrets");
     ["mountinfo", "environ"].iter().any(|name| {
         // Variables may contain secrets, so the buffer must not grow and leave copies behind.
-        let mut bytes = Zeroizing::new(Vec::with_capacity(PROC_FILE_BYTES_MAX + 1));
+        let mut bytes = Vec::with_capacity(PROC_FILE_BYTES_MAX + 1);
         let file = std::fs::File::open(format!("/proc/{pid}/{name}"));
         let _ = file.and_then(|file| file.take(PROC_FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
-        bytes.windows(directory.len()).any(|part| part == directory.as_bytes())
+        SecretBytes::new(bytes).expose().windows(directory.len()).any(|part| part == directory.as_bytes())
     })
 }
 

@@ -1,6 +1,8 @@
 //! Generates workers' reports: valid and invalid receipts, inventories, states of tasks, and Docker Swarms.
 
-use wardroom_state::command::{Command, ReadReceipt, SwarmReport};
+use std::collections::BTreeMap;
+
+use wardroom_state::command::{Command, MemoryReceipt, ReadReceipt, SwarmReport};
 use wardroom_state::model::file_record::{FileRecordState, Reading};
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::task::TaskState;
@@ -71,6 +73,19 @@ impl Op {
                 Command::ReportWithSyncing { node, tasks, receipts, reads, inventory, swarms: vec![swarm], syncing }
             }
             Some(swarm) => Command::ReportWithSwarms { node, tasks, receipts, reads, inventory, swarms: vec![swarm] },
+            None if self.other.is_multiple_of(2) => {
+                let memory = nth(state.file_records().keys(), self.pick).map(|key| MemoryReceipt {
+                    task: key.task,
+                    secret: key.secret,
+                    version: key.version,
+                    target: key.target,
+                    is_released: self.other.is_multiple_of(4),
+                    outlives_task: true,
+                    programs: Vec::new(),
+                });
+                let (swarms, syncing, memory) = (Vec::new(), BTreeMap::new(), Vec::from_iter(memory));
+                Command::ReportWithMemory { node, tasks, receipts, reads, inventory, swarms, syncing, memory }
+            }
             None => Command::ReportWithReads { node, tasks, receipts, reads, inventory },
         }
     }
