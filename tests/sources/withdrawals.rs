@@ -174,8 +174,8 @@ fn erasing_the_old_value_names_the_restart_that_its_account_waits_for() {
     assert_eq!(site.server.sql(days), "60");
     let url = site.url();
     let mut intruder = site.open_session(&url);
-    let service = "service create --name s --update-monitor 1s --secret db -- sh -c";
-    let script = "while read -r url <$WARDROOM_SECRETS_DIR/db || :; do sleep 0.2; done";
+    let service = "service create --name s --update-monitor 1s --secret source=db,on-change=swap -- sh -c";
+    let script = "while url=$(cat $WARDROOM_SECRETS_DIR/db); do sleep 0.2; done";
     site.demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
 
     let rotated = site.demo.line("secret rotate db --erase-old --yes");

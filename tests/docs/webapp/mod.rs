@@ -91,6 +91,8 @@ fn rotate(site: &Site) {
 
     site.ok(credentials);
     client.await_responses("shop_2");
+    assert!(!site.ok(accounts).contains("Cannot login"), "there is time to go back");
+    site.ok("wardroom secret update --retire-after 0 db_url");
     until("only the old account is disabled", || {
         let roles = site.ok(accounts);
         let mut disabled = roles.lines().filter(|role| role.contains("Cannot login"));

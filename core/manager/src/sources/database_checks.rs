@@ -26,11 +26,11 @@ const INTERVAL_MS: i64 = 300_000;
 const PAUSE: Duration = Duration::from_secs(1);
 const CONCURRENT_CHECKS: usize = 4;
 
-/// Checks each secret with database accounts at an interval, and after it has changed. Runs while this manager leads.
+/// Checks each secret with database accounts at an interval, and after a rotation. Runs while this manager leads.
 pub(super) async fn keep_checking(context: &Context) {
     let mut applied = context.replica.subscribe();
-    // For each secret, its `version_index` at the last check, and when the next one is due.
-    let mut schedule: BTreeMap<SecretId, (u64, i64)> = BTreeMap::new();
+    // For each secret, what its last check was based on, and when the next check is due.
+    let mut schedule: BTreeMap<SecretId, (_, i64)> = BTreeMap::new();
     loop {
         let now_ms = context.now_ms();
         let mut due = Vec::new();
@@ -38,11 +38,17 @@ pub(super) async fn keep_checking(context: &Context) {
             let roles = roles(state);
             schedule.retain(|id, _| roles.contains_key(id));
             for (id, from) in roles {
-                let Some(index) = state.secrets().get(&id).map(|secret| secret.version_index) else { continue };
-                if schedule.get(&id).is_none_or(|&(checked, due_ms)| checked != index || due_ms <= now_ms) {
+                let Some(secret) = state.secrets().get(&id) else { continue };
+                // Any change may have fixed a known problem.
+                let inputs = (
+                    secret.current,
+                    postpone_at_ms(state, &id),
+                    state.database_check(&id).map(|_| secret.version_index),
+                );
+                if schedule.get(&id).is_none_or(|&(checked, due_ms)| checked != inputs || due_ms <= now_ms) {
                     let postpone_ms = postpone_at_ms(state, &id).filter(|at_ms| *at_ms > now_ms);
                     let next_ms = earliest(postpone_ms, Some(now_ms + INTERVAL_MS)).unwrap_or(now_ms);
-                    schedule.insert(id.clone(), (index, next_ms));
+                    schedule.insert(id.clone(), (inputs, next_ms));
                     due.push((id, from));
                 }
             }

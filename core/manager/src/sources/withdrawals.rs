@@ -150,12 +150,10 @@ pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
         !matches!(result, StepResult::StillWorks { .. })
             && context.replica.read(|state| state.supports(Feature::DATABASE_CHECKS))
     });
-    if let Some(from) = checked_role {
-        if let Some(unfinished) = note_unreached_servers(context, key, &credential, from).await {
-            result = unfinished;
-        }
-        // The result of the withdrawal has to say whether the role itself can log in.
-        let _ = database_checks::check(context, &key.secret, from).await;
+    if let Some(from) = checked_role
+        && let Some(unfinished) = note_unreached_servers(context, key, &credential, from).await
+    {
+        result = unfinished;
     }
     if let StepResult::StillWorks { error, .. } | StepResult::SessionsRemain { error, .. } = &result {
         tracing::warn!(
@@ -187,6 +185,10 @@ async fn note_unreached_servers(
             });
         }
     };
+    // The result of the withdrawal has to say whether the role can log in, and not repeat a problem that is fixed.
+    if found.role_login.is_some() || context.replica.read(|state| state.database_check(&key.secret).is_some()) {
+        let _ = database_checks::check(context, &key.secret, from).await;
+    }
     let asked = &found.server;
     let issuer = context.replica.read(|state| state.account_notes(key).map(|notes| notes.server.clone()));
     let mut unreached = Vec::new();

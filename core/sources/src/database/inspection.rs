@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::credentials::RolePath;
 use super::server::Server;
-use super::{Engine, Owner, look_up_account, look_up_accounts, mariadb, password_lifetime, postgres};
+use super::{Account, Engine, Owner, look_up_account, look_up_accounts, mariadb, password_lifetime, postgres};
 use crate::error::SourceError;
 use crate::request::SourceRequest;
 
@@ -25,14 +25,18 @@ pub struct Inspection {
 pub(crate) async fn inspect(request: &SourceRequest<'_>, path: &str) -> Result<Inspection, SourceError> {
     let role_path = RolePath::parse(request.definition, path)?;
     let Server { host, port, .. } = Server::for_source(request)?;
-    let accounts = look_up_accounts(request, &role_path).await?.into_iter();
-    let enabled = accounts.filter(|account| account.is_enabled && account.owner != Owner::SomebodyElse);
-    let enabled_accounts: Vec<String> = enabled.map(|account| account.name).collect();
     let inspection = match role_path.engine {
         Engine::Postgres => postgres::inspect(request, role_path.role).await?,
-        Engine::Mariadb => mariadb::inspect(request, &enabled_accounts).await?,
+        Engine::Mariadb => {
+            mariadb::inspect(request, enabled_names(look_up_accounts(request, &role_path).await?)).await?
+        }
     };
-    Ok(Inspection { server: format!("{host}:{port}"), enabled_accounts, ..inspection })
+    Ok(Inspection { server: format!("{host}:{port}"), ..inspection })
+}
+
+pub(super) fn enabled_names(accounts: [Account; 2]) -> Vec<String> {
+    let enabled = accounts.into_iter().filter(|account| account.is_enabled && account.owner != Owner::SomebodyElse);
+    enabled.map(|account| account.name).collect()
 }
 
 /// Gives the password of an account a whole new lifetime. Returns when it expires, in Unix milliseconds.

@@ -113,8 +113,10 @@ async fn free_previous_account(call: &Call, request: &mut v1::RotateSecretReques
         .read(|state| accounts::kept_for_rollback(state, &find_whole_secret(state, &request.reference).ok()?.id));
     let Some(key) = kept else { return Ok(()) };
     // This cannot be undone, and changes the secret. So check the rotation and its confirmed plan now.
-    let warnings = accounts::check_next_value(call, &key.secret).await?;
-    plan_rotation(call, request, &key.secret, None, warnings)?;
+    if request.plan_basis.is_empty() {
+        accounts::check_next_value(call, &key.secret).await?;
+    }
+    plan_rotation(call, request, &key.secret, None, Vec::new())?;
     request.plan_basis.clear();
     accounts::free_for_next_rotation(call, &key).await;
     Ok(())

@@ -349,15 +349,15 @@ pub(super) async fn try_login(request: &SourceRequest<'_>, account: &str, passwo
     Ok(())
 }
 
-pub(super) async fn inspect(request: &SourceRequest<'_>, enabled: &[String]) -> Result<Inspection, SourceError> {
+pub(super) async fn inspect(request: &SourceRequest<'_>, enabled: Vec<String>) -> Result<Inspection, SourceError> {
     let mut connection = Connection::log_in_as_source(request).await?;
     let standbys = "SELECT 1 FROM information_schema.processlist WHERE command LIKE 'Binlog Dump%' UNION \
         SELECT 1 FROM information_schema.global_status WHERE variable_name = 'wsrep_cluster_size' \
         AND variable_value > 1";
     let has_standbys = connection.value(standbys).await?.is_some();
-    let expiry = expiry::find_stopped_event(&mut connection, enabled).await?;
+    let expiry = expiry::find_stopped_event(&mut connection, &enabled).await?;
     connection.close().await;
-    Ok(Inspection { has_standbys, expiry, ..Inspection::default() })
+    Ok(Inspection { enabled_accounts: enabled, has_standbys, expiry, ..Inspection::default() })
 }
 
 pub(super) async fn set_expiry(

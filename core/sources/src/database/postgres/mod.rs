@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use tokio_postgres::error::SqlState;
 
-use super::inspection::Inspection;
+use super::inspection::{Inspection, enabled_names};
 use super::server::PASSWORD_REQUIRED;
 use super::{
     Account, NewCredentials, Owner, RoleAccounts, has_expire_accounts_option, missing_role_error, new_password_error,
@@ -296,7 +296,10 @@ pub(super) async fn try_login(request: &SourceRequest<'_>, account: &str, passwo
 
 pub(super) async fn inspect(request: &SourceRequest<'_>, role: &str) -> Result<Inspection, SourceError> {
     let connection = Connection::log_in_as_source(request).await?;
+    let [first, second] = super::credentials::account_names(role);
+    let accounts = [query_account(&connection, role, &first).await?, query_account(&connection, role, &second).await?];
     Ok(Inspection {
+        enabled_accounts: enabled_names(accounts),
         has_standbys: connection.is_true("EXISTS (SELECT FROM pg_stat_replication)").await?,
         role_login: role_login_warning(&connection, role).await?,
         ..Inspection::default()
