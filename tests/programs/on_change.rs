@@ -184,10 +184,12 @@ fn a_program_that_fails_after_its_signal_gets_the_previous_value() {
     let site = Site::new(Worker::Daemon);
     let script = "load() { key=$(cat $WARDROOM_SECRETS_DIR/key); echo $key >>loaded; [ $key != bad ] || exit 3; }
         trap load USR1; load; while :; do sleep 0.1; done";
-    let _job = site.run("--secret key --on-change signal:USR1", script);
+    let mut job = site.run("--secret key --on-change signal:USR1", script);
     site.await_words("loaded", &["one"]);
     site.rotate("bad").refused(1, &["rolled back"]);
     assert_eq!(site.words("loaded"), ["one", "bad", "one"]);
+    // After a read by `cat`, only the end of `run` proves that the key is unused.
+    job.end();
     site.await_words("retired", &["bad"]);
 }
 
@@ -275,11 +277,16 @@ fn a_failed_command_is_rolled_back(worker: Worker) {
     site.rotate("bad").refused(1, &["rolled back", "the command of conf has failed"]);
     assert_eq!(site.words("conf"), ["one"]);
     site.await_copies(&[1]);
-    site.await_words("retired", &["bad"]);
     site.rotate("two").ok();
     assert_eq!(site.words("loaded"), ["two"], "the rotation has waited for the command");
     site.await_copies(&[3]);
-    site.await_words("retired", &["bad", "one"]);
+    // A command that has succeeded is no proof, so an operator decides.
+    until("both old keys wait", || {
+        let status = site.demo.line("status --all --format json").out;
+        (status.contains("secret revoke key@1") && status.contains("secret revoke key@2")).then_some(())
+    });
+    site.demo.line("secret revoke key@1 --yes").ok();
+    site.await_words("retired", &["one"]);
 }
 
 #[test]

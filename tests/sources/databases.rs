@@ -99,11 +99,11 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
         before = next;
         until("the previous account is disabled", || (server.sql(open).lines().count() == 1).then_some(()));
     }
-    // This program reads the new login, but may keep connections with the old one.
+    // Only children of this program have read the new login, which proves nothing about the program.
     rotate(&demo);
     until("the previous login is still in use", || {
         let output = demo.run(&["secret", "rotate", "db", "--yes"]);
-        output.err.contains("has not restarted, so it may use the account until").then_some(())
+        output.err.contains("may still use it").then_some(())
     });
     end(ROTATIONS, before);
     let errors = std::fs::read_to_string(dir.path().join("errors")).unwrap();
@@ -120,6 +120,10 @@ fn passwords_of_postgresql_change_without_a_failed_query() {
     // A login that may be in use is not given to another secret, even if its own secret no longer follows the source.
     demo.run(&["secret", "update", "--rotate-off", "db"]).ok();
     let create = ["secret", "create", "other", "--from", "PG:app", "--max-age", "30d"];
+    demo.run(&create).refused(7, &["of secret db is not disabled yet"]);
+    // The database still knows after wardroom has given the account up.
+    demo.line("source rm pg").ok();
+    add(&demo, "pg", "postgres", &server);
     demo.run(&create).refused(7, &["can already log in"]);
     server.sql("ALTER ROLE app_1 NOLOGIN; ALTER ROLE app_2 NOLOGIN");
     demo.run(&create).ok();

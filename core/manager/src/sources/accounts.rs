@@ -282,7 +282,8 @@ fn check_role_is_free(state: &State, from: &str, except: Option<&SecretId>) -> R
     for (key, credential) in state.credentials().filter(|(key, _)| Some(&key.secret) != except) {
         if credential.works() && credential.identity.source_path().is_some_and(|path| is_same_role(path, from)) {
             return Err(Failure::precondition(format!(
-                "an account of {role} from v{} of secret {} is not disabled yet; `wardroom status` shows why",
+                "an account of {role} from v{0} of secret {1} is not disabled yet; `wardroom secret exposure {1}@{0}` \
+                 shows why",
                 key.version, credential.secret_name
             )));
         }
