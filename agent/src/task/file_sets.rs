@@ -151,6 +151,8 @@ pub(super) struct FileSets {
     /// All files that exist on tmpfs, including old ones. The visible files are in the order of the assignment.
     stored: Vec<StoredFile>,
     visible_set: Option<SetName>,
+    /// The targets that were removed without a new set. The visible set has a link to each one that it had not changed.
+    removed_from_visible_set: Vec<Target>,
     /// The directories of earlier sets of files, each with the earliest time at which to remove it. A directory stays
     /// beyond that time while it still contains a file.
     replaced_sets: Vec<(SetName, Instant)>,
@@ -182,6 +184,7 @@ impl FileSets {
             timings: shared.timings,
             stored: Vec::new(),
             visible_set: None,
+            removed_from_visible_set: Vec::new(),
             replaced_sets: Vec::new(),
             withdrawn: Vec::new(),
             published: Vec::new(),
@@ -413,6 +416,7 @@ impl FileSets {
         }
 
         self.stored.extend(new_files);
+        self.removed_from_visible_set.clear();
         if let Some(previous_set) = self.visible_set.replace(set) {
             self.replaced_sets.push((previous_set, erase_at));
         }
@@ -484,19 +488,8 @@ impl FileSets {
             }
         }
 
-        // If a file was unchanged, its bytes are in an earlier set's directory, and the visible set only has a symlink
-        // to it. Remove the path from the visible set too.
-        let mut unlink_error = None;
-        if let Some(visible_set) = &self.visible_set
-            && !removed_targets.is_empty()
-        {
-            unlink_error = self.files.erase_files(&self.task, visible_set, &removed_targets).err();
-        }
-        let mut erasure = self.erase_marked_files();
-        if erasure.error.is_none() {
-            erasure.error = unlink_error;
-        }
-        erasure
+        self.removed_from_visible_set.extend(removed_targets);
+        self.erase_marked_files()
     }
 
     /// The files that must be erased, but still exist.
@@ -520,7 +513,10 @@ impl FileSets {
                 return true;
             }
             stored.stage = Stage::Erasing { retry_at: next_retry };
-            match self.files.erase_files(&self.task, &stored.home_set, slice::from_ref(&stored.target)) {
+            let erase_from = |set| self.files.erase_files(&self.task, set, slice::from_ref(&stored.target));
+            let set_with_link =
+                self.visible_set.as_ref().filter(|_| self.removed_from_visible_set.contains(&stored.target));
+            match set_with_link.map_or(Ok(()), erase_from).and(erase_from(&stored.home_set)) {
                 Ok(()) => false,
                 Err(error) => {
                     last_error = Some(error);

@@ -57,3 +57,21 @@ async fn a_rotation_does_not_touch_the_other_files() {
     assert_eq!(sets.erase_all().unwrap().len(), 2);
     assert!(!directory.exists());
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_link_that_could_not_be_erased_is_tried_again() {
+    let test = test_worker();
+    for version in 1..=3 {
+        test.shared.values.insert(version_id(version), test.value(version));
+    }
+    let mut sets = file_sets::FileSets::new(&wanted(Desired::Running, Vec::new()), Arc::default(), &test.shared);
+    for version in [2, 3] {
+        sets.publish(FileAccess::Task, &[file("a", 1), file("b", version)], &test.shared).unwrap();
+    }
+    test.files.fail_erase(1);
+    assert!(sets.erase_unassigned(&[file("b", 3)]).error.is_some());
+    assert!(!test.files.contains(&value(1)), "the bytes do not wait for the link");
+    tokio::time::advance(test.shared.timings.erase_retry).await;
+    assert!(sets.erase_due().erased_files.contains(&file("a", 1)));
+    assert_eq!(test.files.targets(&TaskId::new("t1")), ["b"]);
+}
