@@ -34,7 +34,7 @@ use rustix::thread::{
 
 use serde::{Deserialize, Serialize};
 
-use crate::sandbox;
+use crate::{reads, sandbox};
 
 /// The hidden subcommand that runs the shim, the helper that sets up a task's process and then executes its command.
 pub const COMMAND: &str = "internal-task";
@@ -208,6 +208,7 @@ fn become_task(request: &Request, mut command: impl Iterator<Item = OsString>) -
     end_with_parent(request.parent)?;
 
     let mut secrets_dir = request.secrets_dir.as_path();
+    reads::mark_as_program_of(secrets_dir);
     if request.mount {
         mount_secrets(request).map_err(|failure| with_advice(request, failure, sandbox::ALLOW_MOUNTS))?;
         secrets_dir = Path::new(MOUNTED_AT);

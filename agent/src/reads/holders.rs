@@ -4,20 +4,18 @@
 //! old file has opened a newer one, and still runs. The second does not cover the processes that started in between.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::Read;
 use std::os::unix::fs::MetadataExt;
 
 use rustix::fs::{major, minor};
 use serde::{Deserialize, Serialize};
-use wardroom_keys::SecretBytes;
 
 use super::processes::{EVENT_DELAY, PARENTS_MAX, ProcFs, Process, ProcessStat, ProcessTable, Ticks};
+use super::survivors::{descends_from_task, oldest_survivor};
 use super::units::{Unit, environment_files};
 use super::watched_files::FileId;
 
 /// For how long after its first process a unit counts as starting.
 const UNIT_START: Ticks = 200;
-const PROC_FILE_BYTES_MAX: usize = 128 * 1024;
 /// These programs pass what they read to containers, so their own end proves nothing.
 const CONTAINER_CLIENTS: [&str; 5] = ["docker", "docker-compose", "podman", "podman-compose", "nerdctl"];
 
@@ -120,28 +118,6 @@ impl Holder {
             _ => "an unidentified program".to_owned(),
         }
     }
-}
-
-/// Whether the process has inherited the task's mount, or the variable with its directory. Both outlast the task.
-fn descends_from_task(pid: u32, task: &str) -> bool {
-    let directory = format!("/{task}/secrets");
-    ["mountinfo", "environ"].iter().any(|name| {
-        // Variables may contain secrets, so the buffer must not grow and leave copies behind.
-        let mut bytes = Vec::with_capacity(PROC_FILE_BYTES_MAX + 1);
-        let file = std::fs::File::open(format!("/proc/{pid}/{name}"));
-        let _ = file.and_then(|file| file.take(PROC_FILE_BYTES_MAX as u64).read_to_end(&mut bytes));
-        SecretBytes::new(bytes).expose().windows(directory.len()).any(|part| part == directory.as_bytes())
-    })
-}
-
-/// Finds a process that a task's program has started since `since`, and that has left this worker's control.
-pub(super) fn oldest_survivor(task: &str, since: Ticks) -> Option<Process> {
-    let all = ProcFs::default().all();
-    all.iter()
-        .map(|(&pid, stat)| Process { pid, started: stat.started })
-        .filter(|process| process.started >= since && !lineage(process.pid, &all).any(|pid| pid == std::process::id()))
-        .filter(|process| descends_from_task(process.pid, task) && process.has_memory())
-        .min_by_key(|process| process.started)
 }
 
 /// A process and its ancestors.

@@ -22,8 +22,9 @@ use tokio::sync::oneshot;
 use wardroom_api::v1::MemoryReceipt;
 
 use super::Opener;
-use super::holders::{Holder, Scope, Sighting, oldest_survivor, started_since};
+use super::holders::{Holder, Scope, Sighting, started_since};
 use super::processes::{ProcFs, Process, ProcessTable, Ticks, boot_id};
+use super::survivors::oldest_survivor;
 use super::watched_files::FileId;
 use crate::ids::ReceiptKey;
 

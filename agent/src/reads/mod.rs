@@ -29,6 +29,7 @@ mod holders;
 mod kernel_events;
 mod memory;
 mod processes;
+mod survivors;
 mod units;
 mod values_in_use;
 mod watched_files;
@@ -54,6 +55,7 @@ use self::memory::{Memory, MemoryCallback, Message};
 pub(crate) use self::processes::boot_id;
 pub use self::processes::process_start_time;
 use self::processes::{ProcFs, ProcessTable, Ticks};
+pub(crate) use self::survivors::mark_as_program_of;
 pub(crate) use self::values_in_use::SavedReads;
 use crate::assignments::AssignedFile;
 use crate::ids::{ReceiptKey, TaskId};
@@ -76,7 +78,6 @@ pub enum Watcher {
     Disabled,
     /// With the file in which the readers are saved for the next run of the worker, if it has one.
     Kernel(Option<PathBuf>),
-
     /// For simulated workers in tests. Every file is reported as read as soon as it is written.
     Simulated,
 }
@@ -239,7 +240,11 @@ impl TaskReads {
 
     /// Reports any daemon that the task's process has left behind. Call it before the task's last report.
     pub(crate) async fn report_survivors(&self) {
-        if let Some(thread) = self.event_thread().filter(|_| self.readers.executor == ExecutorKind::Process) {
+        let Readers { executor, audience, .. } = &*self.readers;
+        // A files task with this audience is that of a runner. Nothing outlives a container.
+        let can_have_survivors =
+            matches!(executor, ExecutorKind::Process | ExecutorKind::Files) && *audience == Audience::Task;
+        if let Some(thread) = self.event_thread().filter(|_| can_have_survivors) {
             let (done, is_done) = tokio::sync::oneshot::channel();
             thread.send_after_queued_reads(Message::ProcessEnded(self.task.clone(), self.created_at, done));
             let _ = tokio::time::timeout(std::time::Duration::from_secs(5), is_done).await;

@@ -95,6 +95,42 @@ impl Watching {
     }
 }
 
+/// A shell that stays the same process for all its commands.
+struct Shell<'a> {
+    process: Child,
+    answers: Lines<BufReader<ChildStdout>>,
+    watching: &'a Watching,
+}
+
+impl<'a> Shell<'a> {
+    fn start(watching: &'a Watching) -> Self {
+        let mut process = Command::new("sh").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        Self { answers: BufReader::new(process.stdout.take().unwrap()).lines(), process, watching }
+    }
+
+    /// Returns when the command's reads were handled.
+    fn run(&mut self, command: &str) {
+        writeln!(self.process.stdin.as_ref().unwrap(), "{command}\necho done").unwrap();
+        assert_eq!(self.answers.next().unwrap().unwrap(), "done");
+        self.watching.settle();
+    }
+}
+
+impl Drop for Shell<'_> {
+    fn drop(&mut self) {
+        // This closes its input first.
+        let _ = self.process.wait();
+    }
+}
+
+/// Makes sure that the processes which run now count as older than the next read.
+fn outwait_event_delay() {
+    let started = ProcFs::default().now();
+    while ProcFs::default().now() <= started + EVENT_DELAY {
+        std::thread::yield_now();
+    }
+}
+
 fn wanted() -> AssignedFile {
     AssignedFile {
         target: "pw".into(),
@@ -125,32 +161,21 @@ fn a_new_version_counts_as_read_once_no_process_has_the_old_one() {
     let Some(kernel) = fanotify() else { return };
     let watching = Watching::by(kernel);
     let path = watching.path.display();
-    let (mut shell, mut answers) = shell();
-    let mut run = |command: &str| {
-        writeln!(shell.stdin.as_ref().unwrap(), "{command}\necho done").unwrap();
-        assert_eq!(answers.next().unwrap().unwrap(), "done");
-        watching.settle();
-    };
+    let mut shell = Shell::start(&watching);
     // These commands are part of the shell, so the shell itself opens the file.
-    run(&format!("read value < {path}"));
+    shell.run(&format!("read value < {path}"));
     assert!(matches!(watching.next(), Reading::Read(_)));
     watching.rotate();
     watching.cat();
     watching.settle();
     assert!(watching.readings.try_recv().is_err(), "the shell has the old value");
     // A child of the shell, which has a copy of the shell's memory and waits for a writer.
-    run(&format!("mkfifo {path}.wait; (read line < {path}.wait) &"));
-    let processes = ProcFs::default();
-    let forked = processes.now();
-    while processes.now() <= forked + EVENT_DELAY {
-        std::thread::yield_now();
-    }
-    run(&format!("read value < {path}"));
+    shell.run(&format!("mkfifo {path}.wait; (read line < {path}.wait) &"));
+    outwait_event_delay();
+    shell.run(&format!("read value < {path}"));
     assert!(watching.readings.try_recv().is_err(), "the child still has the old value");
     std::fs::write(format!("{path}.wait"), "end\n").unwrap();
     assert!(matches!(watching.next(), Reading::Read(_)));
-    drop(shell.stdin.take());
-    shell.wait().unwrap();
 }
 
 #[test]
@@ -176,33 +201,16 @@ fn a_second_read_is_a_proof_once_the_children_from_before_it_have_ended() {
     let Some(kernel) = fanotify() else { return };
     let watching = Watching::by(kernel);
     let path = watching.path.display();
-    let (mut shell, mut answers) = shell();
-    let mut run = |command: &str| {
-        writeln!(shell.stdin.as_ref().unwrap(), "{command}\necho done").unwrap();
-        assert_eq!(answers.next().unwrap().unwrap(), "done");
-        watching.settle();
-    };
-    run(&format!("read KEY < {path}; export KEY; mkfifo {path}.wait; cat {path}.wait &"));
+    let mut shell = Shell::start(&watching);
+    shell.run(&format!("read KEY < {path}; export KEY; mkfifo {path}.wait; cat {path}.wait &"));
     watching.next();
     watching.rotate();
-    let started = ProcFs::default().now();
-    while ProcFs::default().now() <= started + EVENT_DELAY {
-        std::thread::yield_now();
-    }
-    run(&format!("read KEY < {path}"));
+    outwait_event_delay();
+    shell.run(&format!("read KEY < {path}"));
     watching.reads.forget_file(&wanted());
-    assert_eq!(watching.holders(), [format!("process {} (sh)", shell.id())], "the child has inherited the key");
+    assert_eq!(watching.holders(), [format!("process {} (sh)", shell.process.id())], "the child has inherited the key");
     std::fs::write(format!("{path}.wait"), "").unwrap();
     assert_eq!(watching.holders(), [""; 0]);
-    drop(shell.stdin.take());
-    shell.wait().unwrap();
-}
-
-/// A shell that executes its input, and its output.
-fn shell() -> (Child, Lines<BufReader<ChildStdout>>) {
-    let mut shell = Command::new("sh").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
-    let answers = BufReader::new(shell.stdout.take().unwrap()).lines();
-    (shell, answers)
 }
 
 #[test]
