@@ -98,6 +98,8 @@ async fn a_root_rotation_does_not_disconnect_nodes_or_operators() {
     let mut viewer = channel::control(with(&fleet, 0, &ada.tls));
     viewer.status(v1::StatusRequest {}).await.unwrap();
     assert_eq!(agent.received.borrow().sessions, 1);
+    // It would compete with the session that this test opens for `w1` below.
+    drop(agent);
 
     // Every node renews its certificate under the new root and trusts both roots. Nodes that have not renewed yet
     // accept the new certificates.
