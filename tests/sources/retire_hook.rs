@@ -235,3 +235,77 @@ fn a_key_is_in_use_while_a_daemon_outlives_its_run_or_its_task() {
         await_destroyed(&demo, 1);
     }
 }
+
+#[test]
+fn a_daemon_that_a_runner_leaves_is_found_without_its_variables() {
+    let demo = demo();
+    let token = demo.line("operator add ci --role runner --secret key").ok();
+    let program = format!(
+        "env -i KEY=$(cat $WARDROOM_SECRETS_DIR/key) setsid -f timeout 99 \
+         sh -c 'while [ -e {} ]; do sleep 0.2; done' >/dev/null 2>&1",
+        demo.dir.display()
+    );
+    let mut job = demo.command(&["run", "--secret", "key", "--", "sh", "-c", &program]);
+    assert!(job.env_remove("WARDROOM_HOST").env("WARDROOM_TOKEN", token.trim()).status().unwrap().success());
+    rotate(&demo, "beta").ok();
+    await_finding(&demo, 1, "(timeout)");
+    assert_eq!(retired(&demo), "");
+}
+
+/// A shell command that creates the file `waiting`, and returns once the file `go` exists.
+fn pause(demo: &Demo) -> String {
+    format!("cd {}; touch waiting; until [ -e go ]; do sleep 0.1; done", demo.dir.display())
+}
+
+fn await_pause(demo: &Demo) {
+    until("the script is waiting", || demo.dir.join("waiting").exists().then_some(()));
+}
+
+#[test]
+fn a_task_that_runs_once_keeps_its_key_until_it_has_finished() {
+    let demo = demo();
+    let program = format!("key=$(cat $WARDROOM_SECRETS_DIR/key); {}; echo $key >>used", pause(&demo));
+    let service = "service create -d --name job --update-monitor 1s --restart-condition none --secret key -- sh -c";
+    demo.run(&service.split(' ').chain([program.as_str()]).collect::<Vec<_>>()).ok();
+    await_pause(&demo);
+    rotate(&demo, "beta").ok();
+    await_finding(&demo, 1, "job.1");
+    assert_eq!(retired(&demo), "");
+    fs::write(demo.dir.join("go"), "").unwrap();
+    await_destroyed(&demo, 1);
+    assert_eq!(fs::read_to_string(demo.dir.join("used")).unwrap(), "alpha\n");
+}
+
+#[test]
+fn a_key_is_refused_while_its_hook_is_retiring_it() {
+    let demo = demo();
+    put_hook(&demo, "drop", &pause(&demo));
+    rotate(&demo, "beta").ok();
+    await_pause(&demo);
+    demo.feed(&["secret", "create", "copy", "-"], b"alpha").refused(7, &["is being retired"]);
+    fs::write(demo.dir.join("go"), "").unwrap();
+    await_destroyed(&demo, 1);
+}
+
+#[test]
+fn a_rotation_without_a_value_runs_the_rotate_hook_and_its_plan_does_not() {
+    let demo = demo();
+    put_hook(&demo, "make", &format!("echo run >>{}/runs; printf made >&3", demo.dir.display()));
+    demo.line("secret update --max-age 90d --rotate-hook make key").ok();
+    assert!(demo.line("secret rotate key --plan").err.contains("hook make will run"));
+    demo.line("secret rotate key --erase-old --yes").ok();
+    assert_eq!(fs::read_to_string(demo.dir.join("runs")).unwrap(), "run\n");
+    demo.line("secret revoke key --yes").ok();
+    assert_eq!(retired(&demo), "key v1 alpha\nkey v2 made\n");
+}
+
+#[test]
+fn the_key_of_a_scheduled_rotation_that_an_operator_overtakes_is_retired() {
+    let demo = demo();
+    put_hook(&demo, "make", &format!("{}; printf orphan >&3", pause(&demo)));
+    demo.line("secret update --max-age 1s --rotate-hook make key").ok();
+    await_pause(&demo);
+    demo.line("secret update --max-age 90d key").ok();
+    fs::write(demo.dir.join("go"), "").unwrap();
+    until("the key is retired", || (retired(&demo) == "key v0 orphan\n").then_some(()));
+}

@@ -283,3 +283,16 @@ fn the_current_password_does_not_expire_while_its_rotation_waits_for_a_proof() {
     until("its expiry is postponed", || (expiry() > first).then_some(()));
     assert_eq!(site.demo.line("secret inspect db").json()[0]["Versions"].as_array().unwrap().len(), 2);
 }
+
+#[test]
+fn a_removal_does_not_disable_an_account_that_another_secret_has() {
+    let Some(site) = Site::or_skip("a refused removal", "") else { return };
+    site.server.sql("GRANT pg_signal_backend TO keeper");
+    let url = site.url();
+    site.demo.feed(&["secret", "create", "copy", "-"], url.as_bytes()).ok();
+    site.demo.line("secret rm db").refused(7, &["removing db disables its account", "copy"]);
+    assert!(site.logs_in(&url));
+    site.demo.line("secret rm copy").ok();
+    site.demo.line("secret rm db").ok();
+    assert!(!site.logs_in(&url));
+}

@@ -111,7 +111,9 @@ impl Plaintext for Value {
     fn plaintext(&mut self) -> Vec<&mut Vec<u8>> {
         match &mut self.source {
             Some(Source::Bytes(bytes)) => vec![bytes],
-            Some(Source::Generate(_) | Source::From(_) | Source::Earlier(_)) | None => Vec::new(),
+            Some(Source::Generate(_) | Source::From(_) | Source::Earlier(_) | Source::RotateHook(_)) | None => {
+                Vec::new()
+            }
         }
     }
 }

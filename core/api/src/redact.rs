@@ -20,6 +20,11 @@ impl Value {
         Self { source: Some(Source::From(from.to_owned())) }
     }
 
+    /// A value that the rotate hook of the secret creates.
+    pub fn from_rotate_hook() -> Self {
+        Self { source: Some(Source::RotateHook(true)) }
+    }
+
     /// The value of an earlier version of the secret that is being rotated. The managers must still store that value.
     pub fn earlier(version: u32) -> Self {
         Self { source: Some(Source::Earlier(version)) }
@@ -58,6 +63,7 @@ impl fmt::Debug for Source {
             Self::Generate(generate) => f.debug_tuple("Generate").field(&generate.length).finish(),
             Self::From(from) => f.debug_tuple("From").field(from).finish(),
             Self::Earlier(version) => f.debug_tuple("Earlier").field(version).finish(),
+            Self::RotateHook(_) => f.write_str("RotateHook"),
         }
     }
 }

@@ -21,6 +21,14 @@ pub fn external_source_settings(secret: &Secret) -> Option<&Follow> {
     }
 }
 
+/// The name of the hook that creates the secret's values, if it has one.
+pub fn rotate_hook(secret: &Secret) -> Option<&str> {
+    match secret.schedule.as_ref()?.source.as_ref()? {
+        Schedule::Hook(name) => Some(name),
+        _ => None,
+    }
+}
+
 /// The name of the external source from which the secret gets its values, if it has one.
 pub fn followed_source_name(secret: &Secret) -> Option<&str> {
     external_source_settings(secret)?.from.split(':').next()

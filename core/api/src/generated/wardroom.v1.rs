@@ -4713,7 +4713,7 @@ pub struct RehearseResponse {
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 #[prost(skip_debug)]
 pub struct Value {
-    #[prost(oneof = "value::Source", tags = "1, 2, 3, 4")]
+    #[prost(oneof = "value::Source", tags = "1, 2, 3, 4, 5")]
     pub source: ::core::option::Option<value::Source>,
 }
 /// Nested message and enum types in `Value`.
@@ -4731,6 +4731,9 @@ pub mod value {
         /// only in a rotation: the value of this kept version of the same secret
         #[prost(uint32, tag = "4")]
         Earlier(u32),
+        /// only in a rotation: run the secret's rotate hook
+        #[prost(bool, tag = "5")]
+        RotateHook(bool),
     }
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

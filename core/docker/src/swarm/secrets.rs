@@ -48,6 +48,7 @@ fn given_or_generated_value(value: Option<v1::Value>) -> Result<SecretBytes, Sta
             Ok(password(&OsRandom, length))
         }
         Some(value::Source::From(_)) => Err(unsupported_by_docker("sources")),
+        Some(value::Source::RotateHook(_)) => Err(unsupported_by_docker("hooks")),
         Some(value::Source::Earlier(_)) => Err(unsupported_by_docker(SECRET_ROLLBACK_FEATURE)),
         None => Err(Status::invalid_argument("a value is required: provide bytes, or a length to generate")),
     }

@@ -226,7 +226,10 @@ fn check_source_path(member: Member<'_>, secret: Option<&Secret>, path: Option<&
 fn path_of_value(value: Option<&v1::Value>) -> Option<&str> {
     match value?.source.as_ref()? {
         v1::value::Source::From(from) => Some(from),
-        v1::value::Source::Bytes(_) | v1::value::Source::Generate(_) | v1::value::Source::Earlier(_) => None,
+        v1::value::Source::Bytes(_)
+        | v1::value::Source::Generate(_)
+        | v1::value::Source::Earlier(_)
+        | v1::value::Source::RotateHook(_) => None,
     }
 }
 

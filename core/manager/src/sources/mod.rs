@@ -37,6 +37,7 @@ pub(crate) mod equal_values;
 pub(crate) mod identities;
 pub(crate) mod legacy;
 mod requests;
+pub(crate) mod rotate_hook;
 pub(crate) mod scheduled_rotations;
 pub(crate) mod uses;
 pub(crate) mod withdrawals;

@@ -121,16 +121,20 @@ pub(crate) fn check_may_change_credentials(context: &Context, from: &str) -> Res
     // `schedule_suspended_since_ms` takes a schedule and not a source, so make up a schedule for this source. The
     // interval of 0 marks a source that creates credentials.
     let schedule = Schedule::Follow { from: from.to_owned(), every_ms: 0 };
+    check_is_not_suspended(context, &schedule, &format!("source {}", source_name(from)))
+}
+
+/// Fails after a restore if the schedule changes credentials. `provider` names its source or hook.
+pub(super) fn check_is_not_suspended(context: &Context, schedule: &Schedule, provider: &str) -> Result<(), Failure> {
     let must_wait = is_new_cluster_uncommitted(context)
-        || context.replica.read(|state| state.schedule_suspended_since_ms(&schedule)).is_some();
+        || context.replica.read(|state| state.schedule_suspended_since_ms(schedule)).is_some();
     if !must_wait {
         return Ok(());
     }
     Err(Failure::precondition(format!(
-        "source {} does not change credentials yet, because this cluster's old managers may still be running and using \
-         them; after the old managers are shut down, an administrator must run `wardroom swarm update \
-         --old-cluster-gone`",
-        source_name(from)
+        "{provider} does not change credentials yet, because this cluster's old managers may still be running and \
+         using them; after the old managers are shut down, an administrator must run `wardroom swarm update \
+         --old-cluster-gone`"
     )))
 }
 

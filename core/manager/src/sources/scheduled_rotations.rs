@@ -4,12 +4,12 @@
 //! encrypts the value and proposes the rotation, as it does for an operator's value.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::io;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::stream::FuturesUnordered;
 use tokio::time::Instant;
+use wardroom_keys::SecretBytes;
 use wardroom_state::command::{Command, CredentialChange, RotateSecret};
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::credential::{CredentialKey, Use};
@@ -27,7 +27,7 @@ use crate::secret_values;
 use crate::sources::due_secrets::{LastRequests, due_at};
 use crate::sources::identities::{self, NewValue};
 use crate::sources::withdrawals::{self, NextStep};
-use crate::sources::{accounts, requests};
+use crate::sources::{accounts, requests, rotate_hook};
 use crate::wire::error::Failure;
 use crate::wire::hours::{Hours, HoursError};
 use crate::wire::value_origin::ValueOrigin;
@@ -295,7 +295,9 @@ async fn rotate(context: &Context, id: &SecretId) -> bool {
         Ok(Some(reply)) => {
             let cause = if is_polled_from_source(&secret) { RotationCause::Source } else { RotationCause::Age };
             let command = combine_commands(rotation_commands(context, &secret, &reply, cause));
-            return propose(context, &secret, command).await;
+            // Only a hook's key is needed after a refusal.
+            let key = matches!(secret.schedule.as_deref(), Some(Schedule::Hook(_))).then_some(reply.value);
+            return propose(context, &secret, command, key).await;
         }
         // The source works and has no new value. An empty reason clears an earlier failure.
         Ok(None) => String::new(),
@@ -316,7 +318,7 @@ async fn rotate(context: &Context, id: &SecretId) -> bool {
         tracing::warn!(secret = %secret.name, reason = failure, "cannot start a scheduled rotation");
     }
     let command = Command::NoteScheduleFailure { secret: secret.id.clone(), reason: failure };
-    propose(context, &secret, command).await
+    propose(context, &secret, command, None).await
 }
 
 /// Returns a copy of the secret if it is still due for a new value.
@@ -339,8 +341,6 @@ fn is_polled_from_source(secret: &Secret) -> bool {
 /// Why a secret that is due gets no new value. The state records the text as the failure of its schedule.
 #[derive(Debug, thiserror::Error)]
 enum NewValueError {
-    #[error("hook {name}: {source}{cleanup}")]
-    Hook { name: String, source: io::Error, cleanup: String },
     #[error(transparent)]
     Source(Failure),
     #[error("--rotate-hours: {0}")]
@@ -402,13 +402,7 @@ async fn fetch_value(context: &Context, secret: &Secret) -> Result<SourceReply, 
         Some(Schedule::Generate(length)) => {
             wardroom_keys::password(&*context.random, usize::try_from(*length).unwrap_or(usize::MAX))
         }
-        Some(Schedule::Hook(name)) => match context.hooks.generate_with_hook(name, &secret.name).await {
-            Ok(value) => value,
-            Err(failure) => {
-                let cleanup = withdrawals::retire_unused_output(context, secret, &failure.output).await;
-                return Err(NewValueError::Hook { name: name.clone(), source: failure.cause, cleanup });
-            }
-        },
+        Some(Schedule::Hook(_)) => rotate_hook::run(context, secret).await.map_err(NewValueError::Source)?,
         Some(Schedule::Follow { from, .. }) => {
             let reply = accounts::next_value(context, from, Some(&secret.id), secret.max_age_ms).await;
             return reply.map_err(NewValueError::Source);
@@ -467,9 +461,14 @@ fn combine_commands(mut commands: Vec<Command>) -> Command {
 }
 
 /// Proposes the command, and records a refusal as the failure of the secret's schedule. Returns `false` if the proposal
-/// has to be repeated.
-async fn propose(context: &Context, secret: &Secret, command: Command) -> bool {
-    match context.proposer.propose_as_system(command).await {
+/// has to be repeated. `key` is what a rotate hook has created for the command.
+async fn propose(context: &Context, secret: &Secret, command: Command, key: Option<SecretBytes>) -> bool {
+    let result = context.proposer.propose_as_system(command).await;
+    if let (Err(ProposeError::Refused(refusal)), Some(key)) = (&result, key) {
+        let cleanup = rotate_hook::discard(context, secret, &key).await;
+        tracing::warn!(secret = %secret.name, "a scheduled rotation was refused: {refusal}{cleanup}");
+    }
+    match result {
         // `OutOfSequence` means that the secret has changed in the meantime. The next round uses its new state.
         Ok(_) | Err(ProposeError::Refused(Refusal::OutOfSequence)) => true,
         Err(ProposeError::Refused(refusal)) => {

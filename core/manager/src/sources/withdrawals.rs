@@ -4,11 +4,9 @@
 use std::time::Duration;
 
 use wardroom_api::v1;
-use wardroom_keys::SecretBytes;
 use wardroom_state::command::{Command, CredentialChange, Statements, StepResult};
 use wardroom_state::model::credential::{Credential, CredentialKey, Identity, Kind, Use};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::Secret;
 use wardroom_state::{Feature, State};
 
 use crate::context::Context;
@@ -247,22 +245,6 @@ async fn run_retire_hook(context: &Context, key: &CredentialKey, credential: &Cr
     drop(bytes);
     record(context, CredentialChange::NoteRetired { fingerprint }).await;
     Ok(())
-}
-
-/// Retires what a rotate hook has written before it failed, because nobody else knows of that key. Returns the result
-/// as the end of a sentence.
-pub(super) async fn retire_unused_output(context: &Context, secret: &Secret, output: &SecretBytes) -> String {
-    if identities::trim_value(output).is_empty() || !equal_values::versions_with_value(context, output).is_empty() {
-        return String::new();
-    }
-    let hook = context.replica.read(|state| state.retire_hooks().get(&secret.id).map(|hook| hook.name.clone()));
-    let value = OldValue { secret: &secret.name, version: 0, bytes: output };
-    match hook {
-        Some(hook) if context.hooks.retire(&hook, value).await.is_ok() => {
-            format!("; hook {hook} has retired the value that it wrote")
-        }
-        _ => "; it wrote a value that may be valid, so revoke that at the provider".to_owned(),
-    }
 }
 
 /// Disables the accounts of the database role `from`, and then ends their sessions.

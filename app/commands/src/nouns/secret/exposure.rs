@@ -72,7 +72,9 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
     if session.output.is_json() {
         return session.output.json(&document(&exposure));
     }
-    let has_source = lookup.as_ref().is_ok_and(|secret| external_source_settings(secret).is_some());
+    let has_source = lookup.as_ref().is_ok_and(|secret| {
+        external_source_settings(secret).is_some() || wardroom_view::sources::rotate_hook(secret).is_some()
+    });
     print(&exposure, has_source, &session.output)
 }
 
@@ -93,7 +95,7 @@ fn write_new_file(path: &Path, text: &str) -> Result<(), Report> {
     })
 }
 
-/// Prints the exposure report as text. `has_source` says whether the secret gets new values from an external source, in
+/// Prints the exposure report as text. `has_source` says whether the secret gets new values from a source or hook, in
 /// which case the user needn't supply one to rotate it.
 fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), Report> {
     output.line(&format!(

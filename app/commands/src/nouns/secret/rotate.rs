@@ -2,6 +2,8 @@
 //! tasks. The commands succeed once every task has confirmed the new version. Otherwise the error names the tasks that
 //! haven't.
 
+use std::time::Duration;
+
 use clap::Args;
 use serde_json::{Value, json};
 use wardroom_api::StackWarning;
@@ -12,6 +14,7 @@ use wardroom_spec::config_name::CONFIG_PREFIX;
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::ErasureStatus;
 use wardroom_view::plan_text::{self, PlannedRotation};
+use wardroom_view::sources::rotate_hook;
 
 use super::exposure::report_backups_and_leak_steps;
 use super::note_if_expired;
@@ -29,6 +32,9 @@ use crate::session::Session;
 use crate::time::Expiry;
 use crate::verdict::State;
 use crate::verdict::delivery::DeliveryStatus;
+
+/// Enough for the rotate hook and, if its value is refused, the retire hook. Each may take a minute.
+const HOOK_DEADLINE: Duration = Duration::from_secs(150);
 
 #[derive(Debug, Args)]
 pub struct SecretRotate {
@@ -64,7 +70,7 @@ fn version_number(text: &str) -> Result<u32, std::num::ParseIntError> {
     text.trim_start_matches('v').parse().map(std::num::NonZeroU32::get)
 }
 
-/// `secret rotate`: after a confirmation, gives the secret a new value from the user or from the secret's source, and
+/// `secret rotate`: after a confirmation, gives the secret a new value from the user, its source or its hook, and
 /// waits for the tasks. If the source still has the current value, no version is created.
 pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), Report> {
     // Look up the secret before checking that we can ask for confirmation. If both fail, the missing secret is the more
@@ -79,10 +85,13 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
         Some(follow) if !provides_value(&arguments.source) => Some(follow.from.clone()),
         _ => None,
     };
+    let hook = rotate_hook(&secret).filter(|_| !provides_value(&arguments.source));
     let mut request = rotate_request(arguments);
     // A value from the user goes into the request now, so that the plan can say if the managers would refuse it. The
     // path of a source is only added after approval, because reading from a source can already create new credentials.
-    if source_path.is_none() {
+    if hook.is_some() {
+        request.value = Some(v1::Value::from_rotate_hook());
+    } else if source_path.is_none() {
         request.value = read_new_value(&arguments.source, &secret, session)?;
     }
     // A wardroom cluster checks a certificate in the value itself. For a Docker Swarm, we have to do that here.
@@ -101,6 +110,7 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
         erases_old: arguments.erase_old,
         restored_version: None,
     });
+    plan.caution = hook.map(|hook| format!("hook {} will run to create the new value", sanitize(hook)));
     plan.lacks_value = request.value.is_none() && source_path.is_none();
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
@@ -109,6 +119,10 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     if let Some(path) = &source_path {
         request.value = Some(v1::Value::at_source(path));
         request.if_changed = true;
+    }
+    if let Some(hook) = hook {
+        session.output.info(&format!("running hook {}", sanitize(hook)));
+        session.client = session.client.clone().with_deadline(HOOK_DEADLINE);
     }
     let answer = session.call_about(request, Kind::Secret, &arguments.name).await?;
     let is_unchanged = answer.version == 0;

@@ -31,6 +31,8 @@ enum ValueOrigin {
     File,
     /// Read from an external source. This is offered only for a new secret.
     ExternalStore,
+    /// Created by the secret's rotate hook. This is offered only where it is the default.
+    Hook,
 }
 
 /// The form fields that say where a secret's new value comes from. The pages for creating and rotating share them.
@@ -52,6 +54,9 @@ impl ValueFields {
             (ValueOrigin::Typed, "type or paste"),
             (ValueOrigin::File, "from a file"),
         ];
+        if default == ValueOrigin::Hook {
+            options.insert(0, (ValueOrigin::Hook, "its hook"));
+        }
         if !stores.is_empty() {
             options.push((ValueOrigin::ExternalStore, "a source"));
         }
@@ -78,6 +83,7 @@ impl ValueFields {
         match self.origin.chosen(form) {
             ValueOrigin::Random => args(["--generate", self.length.text(form)]),
             ValueOrigin::Typed => args(["-"]),
+            ValueOrigin::Hook => Vec::new(),
             ValueOrigin::ExternalStore => {
                 args(["--from", &format!("{}:{}", self.store.chosen(form), self.store_path.text(form))])
             }
@@ -228,7 +234,13 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, erase_defa
         form.add(choice(SOURCE_LABEL, [((), format!("the current value of {}", follow.from))]));
         None
     } else {
-        let default = if secrets.iter().all(is_replaceable) { ValueOrigin::Random } else { ValueOrigin::Typed };
+        let default = if secrets.iter().all(|secret| sources::rotate_hook(secret).is_some()) {
+            ValueOrigin::Hook
+        } else if secrets.iter().all(is_replaceable) {
+            ValueOrigin::Random
+        } else {
+            ValueOrigin::Typed
+        };
         let length = secrets.iter().map(|secret| generated_length(secret).unwrap_or(DEFAULT_LENGTH)).max();
         Some(ValueFields::add(&mut form, default, length.unwrap_or(DEFAULT_LENGTH), &[]))
     };

@@ -192,8 +192,8 @@ fn draw_tasks(
 
     let is_unreachable = context.is_unreachable(node);
     if model.states.files_of_node(&node.id).unknown > 0 {
-        let left = first_that_fits([dim("they may still run")], content_width(area).saturating_sub(MARGIN).into())
-            .unwrap_or_default();
+        let wordings = [dim("as last heard; they may still run"), dim("they may still run")];
+        let left = first_that_fits(wordings, content_width(area).saturating_sub(MARGIN).into()).unwrap_or_default();
         lines.push(Line { left, right: Text::default(), tint: None, task_index: None });
     }
     let x = area.x + MARGIN;

@@ -244,6 +244,7 @@ async fn obtain_value(
         Some(Source::Earlier(_)) => {
             return Err(Failure::invalid("only a rotation can use the value of an earlier version"));
         }
+        Some(Source::RotateHook(_)) => return Err(Failure::invalid("only a rotation can run the rotate hook")),
         Some(Source::From(from)) => {
             let reply = accounts::next_value(context, &from, secret, max_age_ms).await?;
             validate::secret_size(reply.value.len())?;

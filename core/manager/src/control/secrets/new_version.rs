@@ -17,8 +17,8 @@ use crate::control::secrets::{
     check_may_change, earlier_value, find_whole_secret, new_value, obtain_value, requested_expiry, source_checks,
 };
 use crate::secret_values::{check_expiry_date, check_template, encrypt, new_value_warnings, set_expiry_command};
-use crate::sources::accounts;
 use crate::sources::identities::{self, NewValue};
+use crate::sources::{accounts, rotate_hook};
 use crate::wire::error::Failure;
 use crate::wire::legacy::NeedsUpgrade;
 use crate::wire::value_origin::ValueOrigin;
@@ -45,16 +45,40 @@ struct RotationValue {
 /// Creates a new version of a secret and starts to roll it out. With `if_changed`, does nothing if the value is the
 /// current one.
 pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> CallResult<v1::RotateSecretResponse> {
-    let requested_value = request.value.take();
     check_may_change(&call, &request.reference)?;
+    let uses_hook =
+        request.value.take_if(|value| matches!(value.source, Some(v1::value::Source::RotateHook(_)))).is_some();
+    if !uses_hook || request.plan_only {
+        return rotate_to_value(&call, request).await;
+    }
+    call.stop_if_rehearsal().await;
+    // A caller that goes away must not interrupt the hook, or nobody would know of the key that it has created.
+    tokio::spawn(rotate_with_hook(call, request)).await.unwrap_or(Err(Failure::Unconfirmed))
+}
+
+async fn rotate_with_hook(call: Call, mut request: v1::RotateSecretRequest) -> CallResult<v1::RotateSecretResponse> {
+    let secret = call.replica.read(|state| find_whole_secret(state, &request.reference).cloned())?;
+    plan_rotation(&call, &request, &secret.id, None, Vec::new())?.check_runnable()?;
+    let value = rotate_hook::run(&call, &secret).await?;
+    request.value = Some(v1::Value::from_bytes(value.expose().to_vec()));
+    match rotate_to_value(&call, request).await {
+        Err(failure @ (Failure::Refused { .. } | Failure::Overtaken)) => {
+            Err(Failure::precondition(format!("{failure}{}", rotate_hook::discard(&call, &secret, &value).await)))
+        }
+        result => result,
+    }
+}
+
+async fn rotate_to_value(call: &Call, mut request: v1::RotateSecretRequest) -> CallResult<v1::RotateSecretResponse> {
+    let requested_value = request.value.take();
     // Disabling the previous database account modifies the secret. So wait for that first, or the version that we read
     // below would be outdated at once.
     let retry_if_disabling_failed = !request.plan_only;
-    accounts::wait_for_previous_account(&call, &request.reference, retry_if_disabling_failed).await;
+    accounts::wait_for_previous_account(call, &request.reference, retry_if_disabling_failed).await;
     let is_from_source =
         requested_value.as_ref().is_some_and(|value| matches!(value.source, Some(v1::value::Source::From(_))));
     if is_from_source && !request.plan_only && !call.is_rehearsal() {
-        free_previous_account(&call, &mut request).await?;
+        free_previous_account(call, &mut request).await?;
     }
     let secret = call.replica.read(|state| {
         let secret = find_whole_secret(state, &request.reference)?;
@@ -70,15 +94,14 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
 
     // The caller wants to see the plan before it provides a value.
     if requested_value.is_none() && request.plan_only {
-        let source_warnings = accounts::check_next_value(&call, &secret.id).await?;
-        let plan = plan_rotation(&call, &request, &secret.id, None, source_warnings)?;
+        let source_warnings = accounts::check_next_value(call, &secret.id).await?;
+        let plan = plan_rotation(call, &request, &secret.id, None, source_warnings)?;
         return Ok(v1::RotateSecretResponse { index: plan.proto.index, plan: Some(plan.proto), ..Default::default() });
     }
 
-    let mut value =
-        obtain_rotation_value(&call, &secret, requested_value, requested_expiry(request.ends_at_ms)).await?;
+    let mut value = obtain_rotation_value(call, &secret, requested_value, requested_expiry(request.ends_at_ms)).await?;
     if request.if_changed
-        && let Some(index) = index_if_current(&call, &secret.id, value.fingerprint)
+        && let Some(index) = index_if_current(call, &secret.id, value.fingerprint)
     {
         return Ok(v1::RotateSecretResponse { index, ..Default::default() });
     }
@@ -86,11 +109,11 @@ pub(crate) async fn rotate(call: Call, mut request: v1::RotateSecretRequest) -> 
     if value.expires_at_ms.is_none()
         && let Some(number) = value.earlier_version
     {
-        value.expires_at_ms = recorded_expiry(&call, &secret.id, number, &value.bytes);
+        value.expires_at_ms = recorded_expiry(call, &secret.id, number, &value.bytes);
     }
-    let plan = plan_rotation(&call, &request, &secret.id, Some(&value), Vec::new())?;
+    let plan = plan_rotation(call, &request, &secret.id, Some(&value), Vec::new())?;
 
-    let NewRotation { id: rotation_id, version_id, commands } = prepare_rotation(&call, &request, &secret, value)?;
+    let NewRotation { id: rotation_id, version_id, commands } = prepare_rotation(call, &request, &secret, value)?;
     let index = call.carry_out(&plan, request.plan_only, commands).await?;
     if request.plan_only {
         return Ok(v1::RotateSecretResponse { index, plan: Some(plan.proto), ..Default::default() });
@@ -116,7 +139,7 @@ async fn free_previous_account(call: &Call, request: &mut v1::RotateSecretReques
     if request.plan_basis.is_empty() {
         accounts::check_next_value(call, &key.secret).await?;
     }
-    plan_rotation(call, request, &key.secret, None, Vec::new())?;
+    plan_rotation(call, request, &key.secret, None, Vec::new())?.check_runnable()?;
     request.plan_basis.clear();
     accounts::free_for_next_rotation(call, &key).await;
     Ok(())

@@ -446,11 +446,11 @@ pub fn set_reload_hook(hook: &ReloadHook, run: &mut v1::RunSpec) -> Result<(), R
     Ok(())
 }
 
-#[cfg(test)]
-#[path = "parse_options_tests.rs"]
-mod tests;
-
 fn invalid_unit(option: &str) -> Report {
     Report::usage(format!("invalid {option}: not a valid unit name"))
         .hint("use a name such as app.service, and repeat the option for each unit")
 }
+
+#[cfg(test)]
+#[path = "parse_options_tests.rs"]
+mod tests;

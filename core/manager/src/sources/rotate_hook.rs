@@ -1,0 +1,40 @@
+//! Runs a secret's rotate hook, for its schedule or for an operator.
+
+use wardroom_keys::SecretBytes;
+use wardroom_state::model::secret::{Schedule, Secret};
+
+use crate::context::Context;
+use crate::hooks::OldValue;
+use crate::sources::{equal_values, identities, requests};
+use crate::wire::error::Failure;
+
+/// Returns the value that the hook has created. The caller must store it, or [`discard`] it.
+pub(crate) async fn run(context: &Context, secret: &Secret) -> Result<SecretBytes, Failure> {
+    let Some(schedule @ Schedule::Hook(name)) = secret.schedule.as_deref() else {
+        return Err(Failure::precondition(format!("{} has no rotate hook; provide a value", secret.name)));
+    };
+    requests::check_is_not_suspended(context, schedule, &format!("hook {name}"))?;
+    match context.hooks.generate_with_hook(name, &secret.name).await {
+        Ok(value) => Ok(value),
+        Err(failure) => {
+            let cleanup = discard(context, secret, &failure.output).await;
+            Err(Failure::precondition(format!("hook {name}: {}{cleanup}", failure.cause)))
+        }
+    }
+}
+
+/// Retires a key that the hook has created but that will not be stored, because nobody else knows of it. Returns the
+/// result as the end of a sentence.
+pub(crate) async fn discard(context: &Context, secret: &Secret, output: &SecretBytes) -> String {
+    if identities::trim_value(output).is_empty() || !equal_values::versions_with_value(context, output).is_empty() {
+        return String::new();
+    }
+    let hook = context.replica.read(|state| state.retire_hooks().get(&secret.id).map(|hook| hook.name.clone()));
+    let value = OldValue { secret: &secret.name, version: 0, bytes: output };
+    match hook {
+        Some(hook) if context.hooks.retire(&hook, value).await.is_ok() => {
+            format!("; hook {hook} has retired the unused value")
+        }
+        _ => "; the hook wrote a value that may be valid, so revoke that at the provider".to_owned(),
+    }
+}
