@@ -46,6 +46,8 @@ pub(crate) const ONCE_FAILED: &[(Scenario, &[u64])] = &[
     (Scenario::ForcedRemoval, &[1_798_683_449_356]),
     // After a snapshot, a follower took an earlier refusal for the result of the proposal that it had sent again.
     (Scenario::ForcedRemoval, &[1_798_718_216_353]),
+    // On a full tmpfs, the link to a revoked file stayed after one failed attempt to erase it.
+    (Scenario::Plain, &[1_798_874_881_281]),
 ];
 
 impl Scenario {
