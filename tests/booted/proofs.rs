@@ -13,10 +13,15 @@ pub(crate) fn a_key_is_retired_once_all_its_units_have_restarted(m1: &Machine) {
         let text = format!("[Service]\nType=exec\n{source}{FILES}/key\nExecStart=sleep 9999\nExecReload=true\n");
         m1.write(&format!("/etc/systemd/system/{unit}.service"), &text);
     }
+    m1.write("/usr/local/bin/script", &format!("export $(cat {FILES}/key); exec sleep 9999\n"));
+    m1.write("/etc/systemd/system/script.service", "[Service]\nExecStart=sh /usr/local/bin/script\n");
+    let client =
+        format!("[Service]\nType=oneshot\nRemainAfterExit=yes\nEnvironmentFile={FILES}/key\nExecStart=docker -v\n");
+    m1.write("/etc/systemd/system/client.service", &client);
     m1.ok("chmod 700 /var/lib/wardroom/hooks/drop; systemctl daemon-reload");
     m1.ok("printf KEY=1 | wardroom secret create --retire-hook drop --retire-after 0 key -");
     m1.ok("wardroom service create --name mail --executor files --secret key --update-monitor 1s \
-           --constraint node.hostname==m1 --restart-unit mail --restart-unit queue");
+           --constraint node.hostname==m1 --restart-unit mail --restart-unit queue --restart-unit script");
     let is_retired = |number: u32| format!("test -e /var/lib/wardroom/hooks/KEY={number}.retired");
 
     m1.ok("printf KEY=2 | wardroom secret rotate key - --yes");
@@ -24,10 +29,14 @@ pub(crate) fn a_key_is_retired_once_all_its_units_have_restarted(m1: &Machine) {
 
     // wardroom was not told of this unit. systemd reads the new file for its reload, but the program keeps its key.
     m1.ok("systemctl start other; printf KEY=3 | wardroom secret rotate key - --yes; systemctl reload other");
-    m1.ok("wardroom service update --force mail; wardroom service rm mail");
+    m1.ok("systemctl start client; wardroom service update --force mail; wardroom service rm mail");
     m1.wait_until("wardroom status --all | grep 'other.service on m1 may still use it'");
     assert_ne!(m1.run(&is_retired(2)).code, 0);
     m1.ok("systemctl stop other");
     m1.wait_until(&is_retired(2));
+
+    // Docker's client may have passed the third key to a container.
+    m1.ok("systemctl stop client; printf KEY=4 | wardroom secret rotate key - --yes");
+    m1.wait_until("wardroom status --all | grep 'an unidentified program on m1 may still use it'");
     m1.ok("wardroom secret revoke key --yes; wardroom secret rm key; rm -r /var/lib/wardroom/hooks");
 }

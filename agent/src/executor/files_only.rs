@@ -52,7 +52,7 @@ impl Executor for FilesOnly {
             Some((pid, started)) => Audience::Run(pid.as_raw_nonzero().get().unsigned_abs(), started),
             // A runner ends together with its program.
             None if self.runner_process.is_some() => Audience::Task,
-            None => Audience::Host { service: service.to_owned(), restarted_units: restarted_units(run).to_vec() },
+            None => Audience::Host { service: service.to_owned(), restarts_units: !restarted_units(run).is_empty() },
         }
     }
 

@@ -10,11 +10,13 @@ use rustix::event::{EventfdFlags, PollFd, PollFlags, Timespec, eventfd, poll};
 use rustix::fd::{BorrowedFd, OwnedFd};
 use rustix::io::Errno;
 use tokio::time::Instant;
+use wardroom_api::v1::MemoryReceipt;
 
 use super::holders::Sighting;
 use super::kernel_events::{Events, QueueState, inode_id, raise_thread_priority};
-use super::memory::{Memory, Message, Watch};
+use super::memory::{Audience, Memory, MemoryCallback, Message, Watch};
 use super::processes::{ExitWatcher, ProcFs, Process, ProcessTable};
+use super::start_scripts::StartScripts;
 use super::values_in_use::SavedReads;
 use super::watched_files::{FileId, Opening, Report, WatchedFiles};
 use super::{Opener, Readers, Reading, ReadingCallback};
@@ -59,6 +61,7 @@ impl EventThread {
     fn with(events: Events, callback: &ReadingCallback, memory: Memory) -> io::Result<Self> {
         // Proofs need slow searches, during which this thread would miss short-lived readers.
         let (sender, messages) = channel();
+        let on_memory = Arc::clone(&memory.callback);
         std::thread::Builder::new().name("memory".into()).spawn(move || memory.run(&messages))?;
         let shared = Arc::new(ThreadState {
             events,
@@ -67,6 +70,8 @@ impl EventThread {
                 processes: ProcFs::default(),
                 callback: Arc::clone(callback),
                 memory: sender,
+                on_memory,
+                start_scripts: StartScripts::default(),
             },
             wake: eventfd(0, EventfdFlags::CLOEXEC | EventfdFlags::NONBLOCK)?,
             requests: Mutex::default(),
@@ -88,6 +93,16 @@ impl EventThread {
         initial: Reading,
     ) {
         let tracker = &self.shared.tracker;
+        // The managers take a task's end for a proof unless they have heard this, so it cannot wait for another thread.
+        for key in keys.iter().filter(|_| readers.audience != Audience::Task) {
+            (tracker.on_memory)(MemoryReceipt { outlives_task: true, ..key.memory_receipt() });
+        }
+        if let (Some(file), Reading::Watched, Audience::Host { restarts_units: true, .. }) =
+            (file, initial, &readers.audience)
+            && let Err(error) = tracker.start_scripts.watch(file)
+        {
+            tracing::debug!(%error, "readers in start scripts may exit before they are identified");
+        }
         // Hold the lock until the file is in `files`. Otherwise the event thread could get an event for a file that it
         // does not know yet, and would ignore it.
         let mut files = tracker.files.lock();
@@ -258,6 +273,8 @@ pub(super) struct Tracker {
     processes: ProcFs,
     callback: ReadingCallback,
     memory: Sender<Message>,
+    on_memory: MemoryCallback,
+    pub(super) start_scripts: StartScripts,
 }
 
 impl Tracker {

@@ -11,13 +11,11 @@ use serde::{Deserialize, Serialize};
 
 use super::processes::{EVENT_DELAY, PARENTS_MAX, ProcFs, Process, ProcessStat, ProcessTable, Ticks};
 use super::survivors::{descends_from_task, oldest_survivor};
-use super::units::{Unit, environment_files};
+use super::units::{CONTAINER_CLIENTS, EnvironmentFile, Unit, environment_files};
 use super::watched_files::FileId;
 
 /// For how long after its first process a unit counts as starting.
 const UNIT_START: Ticks = 200;
-/// These programs pass what they read to containers, so their own end proves nothing.
-const CONTAINER_CLIENTS: [&str; 5] = ["docker", "docker-compose", "podman", "podman-compose", "nerdctl"];
 
 /// Everything that could have inherited a value from its reader.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -49,9 +47,18 @@ impl From<Scope> for Holder {
 }
 
 impl Holder {
-    /// Drops a reader that has exited. Only the end of its scope is a proof then.
-    pub(super) fn without_exited_reader(self) -> Self {
-        if self.reader.is_some_and(Process::is_running) { self } else { self.scope.into() }
+    /// Drops a reader that has exited, because only the end of its scope is a proof then. A program is followed to its
+    /// oldest process. Returns `None` if it has none left.
+    pub(super) fn without_exited_processes(self) -> Option<Self> {
+        if self.reader.is_some_and(Process::is_running) {
+            return Some(self);
+        }
+        match self.scope {
+            Scope::Program(first, task) if !first.is_running() => {
+                Some(Scope::Program(oldest_survivor(&task, first.started)?, task).into())
+            }
+            scope => Some(scope.into()),
+        }
     }
 
     /// Whether it is proved that the value of a file, which was written at `written_at`, is gone from here.
@@ -63,31 +70,21 @@ impl Holder {
                 let in_between = written_at.max(reader.started)..reread_at.saturating_sub(EVENT_DELAY);
                 let mut others =
                     all.iter().filter(|(pid, stat)| **pid != reader.pid && in_between.contains(&stat.started));
-                !others.any(|(pid, _)| self.may_have_inherited(*pid, reader, &all, processes))
+                !others.any(|(pid, _)| self.may_have_inherited(*pid, reader, &all))
             }
             (None, _, Scope::Process(process)) => !process.is_running(),
-            (None, _, Scope::Program(first, task)) => {
-                !first.is_running() && oldest_survivor(task, first.started).is_none()
-            }
             (None, _, Scope::Unit(unit)) => unit.has_ended(),
-            (Some(_), None, _) | (None, _, Scope::Task(_) | Scope::Machine) => false,
+            (Some(_), None, _) | (None, _, Scope::Task(_) | Scope::Program(..) | Scope::Machine) => false,
         }
     }
 
     /// Whether the process descends from `reader`, or is an orphan in the same scope and so may have done.
-    fn may_have_inherited(
-        &self,
-        pid: u32,
-        reader: Process,
-        all: &BTreeMap<u32, ProcessStat>,
-        processes: &ProcFs,
-    ) -> bool {
+    fn may_have_inherited(&self, pid: u32, reader: Process, all: &BTreeMap<u32, ProcessStat>) -> bool {
         if lineage(pid, all).any(|ancestor| ancestor == reader.pid) {
             return true;
         }
         let is_in_scope = |pid| match &self.scope {
-            Scope::Task(task) => processes.sees_files_of(pid, task),
-            Scope::Program(_, task) => descends_from_task(pid, task),
+            Scope::Task(task) | Scope::Program(_, task) => descends_from_task(pid, task),
             Scope::Unit(unit) => Unit::of_process(pid).as_ref() == Some(unit),
             Scope::Process(_) | Scope::Machine => false,
         };
@@ -108,11 +105,7 @@ impl Holder {
     pub(super) fn name(&self) -> String {
         match (&self.scope, self.reader) {
             (Scope::Unit(unit), _) => unit.name(),
-            (Scope::Program(first, task), _) => {
-                let survivor = if first.is_running() { None } else { oldest_survivor(task, first.started) };
-                Self::from(Scope::Process(survivor.unwrap_or(*first))).name()
-            }
-            (&Scope::Process(process), _) | (_, Some(process)) => {
+            (_, Some(process)) | (&Scope::Process(process) | &Scope::Program(process, _), None) => {
                 format!("process {} ({})", process.pid, process.command())
             }
             _ => "an unidentified program".to_owned(),
@@ -137,13 +130,7 @@ pub(super) struct Sighting {
 
 impl Sighting {
     /// Who may have the value of a file of `service` after this read on the host.
-    pub(super) fn holders_on_host(
-        &self,
-        file: FileId,
-        service: &str,
-        restarted_units: &[String],
-        written_at: Ticks,
-    ) -> Vec<Holder> {
+    pub(super) fn holders_on_host(&self, file: FileId, service: &str, written_at: Ticks) -> Vec<Holder> {
         // An exiting process may already have left its cgroup.
         let units = match (self.process.filter(|process| process.has_memory()), &self.unit) {
             (Some(process), _) if CONTAINER_CLIENTS.contains(&process.command().as_str()) => None,
@@ -152,11 +139,10 @@ impl Sighting {
                 self.units_with_environment_file(file, service).filter(|_| process.pid == 1)
             }
             (None, None) => match file {
-                FileId::Inode { device, .. } => {
-                    self.units_with_mount(device, written_at).or_else(|| self.starting_units(restarted_units))
-                }
+                FileId::Inode { device, .. } => self.units_with_mount(device, written_at),
                 FileId::Watch(_) => None,
             },
+            (_, Some(unit)) if unit.starts_containers() => None,
             (reader, unit) => {
                 return vec![Holder {
                     scope: unit.clone().map_or(Scope::Machine, Scope::Unit),
@@ -165,7 +151,7 @@ impl Sighting {
                 }];
             }
         };
-        match units {
+        match units.filter(|units| !units.iter().any(Unit::starts_containers)) {
             Some(units) => units.into_iter().map(|unit| Scope::Unit(unit).into()).collect(),
             None => vec![Scope::Machine.into()],
         }
@@ -174,8 +160,12 @@ impl Sighting {
     /// The running units for which systemd may have read the file. Returns `None` if no unit explains the read.
     fn units_with_environment_file(&self, file: FileId, service: &str) -> Option<BTreeSet<Unit>> {
         let mut found: Option<BTreeSet<Unit>> = None;
-        for (path, unit) in environment_files() {
+        for EnvironmentFile { path, unit, is_for_containers } in environment_files() {
             if path.metadata().is_ok_and(|now| file == FileId::Inode { device: now.dev(), inode: now.ino() }) {
+                // Such a unit may have ended already.
+                if is_for_containers {
+                    return None;
+                }
                 found.get_or_insert_default().extend(unit);
             } else if path.ancestors().any(|directory| directory.ends_with(format!("files/{service}"))) {
                 // The file may have been replaced since. A unit that has started after the read has the new one.
@@ -214,19 +204,6 @@ impl Sighting {
             }
         }
         Some(units)
-    }
-
-    /// Attributes a reader that has exited to all units that were starting, if one of `restarted_units` is among them.
-    /// Start scripts read files in processes that live for less than a millisecond.
-    fn starting_units(&self, restarted_units: &[String]) -> Option<BTreeSet<Unit>> {
-        if restarted_units.is_empty() {
-            return None;
-        }
-        let mut starts = unit_start_times();
-        starts.retain(|_, at| (self.at.saturating_sub(UNIT_START)..=self.at + EVENT_DELAY).contains(at));
-        let is_restarted =
-            |name: String| restarted_units.iter().any(|unit| name == *unit || name == format!("{unit}.service"));
-        starts.keys().map(Unit::name).any(is_restarted).then(|| starts.into_keys().collect())
     }
 }
 

@@ -71,13 +71,7 @@ impl Events {
     }
 
     pub(super) fn fanotify() -> Result<Self, Errno> {
-        // The number of marked files is unlimited. The event queue keeps its limit, because it takes kernel memory.
-        let flags = InitFlags::FAN_CLASS_NOTIF
-            | InitFlags::FAN_CLOEXEC
-            | InitFlags::FAN_NONBLOCK
-            | InitFlags::FAN_UNLIMITED_MARKS;
-        let events = EventFFlags::O_RDONLY | EventFFlags::O_CLOEXEC | EventFFlags::O_LARGEFILE;
-        Fanotify::init(flags, events).map(Self::Fanotify).map_err(to_errno)
+        open_fanotify(InitFlags::FAN_CLASS_NOTIF).map(Self::Fanotify)
     }
 
     pub(super) fn inotify() -> Result<Self, Errno> {
@@ -109,6 +103,13 @@ impl Events {
             Self::Inotify(inotify) => read_inotify(inotify, tracker),
         }
     }
+}
+
+pub(super) fn open_fanotify(class: InitFlags) -> Result<Fanotify, Errno> {
+    // The number of marked files is unlimited. The event queue keeps its limit, because it takes kernel memory.
+    let flags = class | InitFlags::FAN_CLOEXEC | InitFlags::FAN_NONBLOCK | InitFlags::FAN_UNLIMITED_MARKS;
+    let events = EventFFlags::O_RDONLY | EventFFlags::O_CLOEXEC | EventFFlags::O_LARGEFILE;
+    Fanotify::init(flags, events).map_err(to_errno)
 }
 
 impl AsFd for Events {
@@ -158,7 +159,7 @@ fn record_fanotify_event(event: &FanotifyEvent, tracker: &Tracker) -> bool {
     }
     let readers = tracker.readers(id);
     let is_on_host = readers.as_ref().is_none_or(|readers| readers.executor == ExecutorKind::Files);
-    let unit = if is_on_host { Unit::of_process(pid) } else { None };
+    let unit = if is_on_host { Unit::of_process(pid).or_else(|| tracker.start_scripts.unit_of(pid)) } else { None };
     let opener = readers.as_ref().map_or(Opener::Unsure, |readers| identify_opener(readers, file, pid));
     let process = ProcFs::find(pid);
     tracker.record_sighting(id, opener, Sighting { process, unit, mount: mount_id(file), ..Sighting::default() });

@@ -7,7 +7,7 @@
 //! # Assumptions
 //!
 //! - A program passes a value only to processes of its own task, unit or container.
-//! - A process that reads a file while the worker is down has started in that time, or has read the file before.
+//! - If a file has had readers, then only they and new processes read it while the worker is down.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::io::Write;
@@ -48,7 +48,7 @@ pub enum Audience {
     Run(u32, u64),
     Host {
         service: String,
-        restarted_units: Vec<String>,
+        restarts_units: bool,
     },
 }
 
@@ -86,6 +86,8 @@ struct Entry {
     audience: Audience,
     written_at: Ticks,
     holders: BTreeSet<Holder>,
+    /// Whether any program was seen reading this file, or one that it has replaced.
+    was_read: bool,
     is_erased: bool,
     /// When this run of the worker last wrote the file. The news of an earlier erasure may arrive after that.
     #[serde(skip)]
@@ -114,9 +116,7 @@ impl Entry {
 
     fn holders_after_read(&self, file: FileId, opener: Opener, sighting: &Sighting, processes: &ProcFs) -> Vec<Holder> {
         match (&self.audience, opener) {
-            (Audience::Host { service, restarted_units }, _) => {
-                sighting.holders_on_host(file, service, restarted_units, self.written_at)
-            }
+            (Audience::Host { service, .. }, _) => sighting.holders_on_host(file, service, self.written_at),
             // A health check or an `exec` passes nothing to the task's program, but may itself run for long.
             (_, Opener::Other) => {
                 let in_task = sighting.process.filter(|process| processes.sees_files_of(process.pid, &self.key.task));
@@ -127,7 +127,8 @@ impl Entry {
     }
 
     fn drop_released_holders(&mut self, processes: &ProcFs) {
-        self.holders = std::mem::take(&mut self.holders).into_iter().map(Holder::without_exited_reader).collect();
+        self.holders =
+            std::mem::take(&mut self.holders).into_iter().filter_map(Holder::without_exited_processes).collect();
         self.holders.retain(|holder| !holder.is_released(self.written_at, processes));
     }
 
@@ -140,7 +141,11 @@ impl Entry {
         let outlives_task = self.audience != Audience::Task;
         let names: BTreeSet<String> =
             self.holders.iter().filter(|_| self.is_erased && outlives_task).map(Holder::name).collect();
-        let programs = names.into_iter().take(NAMED_PROGRAMS_MAX).collect();
+        let mut programs = Vec::from_iter(names);
+        if programs.len() > NAMED_PROGRAMS_MAX {
+            let others = programs.split_off(NAMED_PROGRAMS_MAX - 1).len();
+            programs.push(format!("and {others} more"));
+        }
         let receipt =
             MemoryReceipt { released: self.is_released(), outlives_task, programs, ..self.key.memory_receipt() };
         if (outlives_task || self.is_erased) && self.reported.as_ref() != Some(&receipt) {
@@ -172,7 +177,7 @@ pub(super) struct Memory {
     proofs: VecDeque<ReceiptKey>,
     path: Option<PathBuf>,
     is_saved: bool,
-    callback: MemoryCallback,
+    pub(super) callback: MemoryCallback,
 }
 
 impl Memory {
@@ -207,7 +212,9 @@ impl Memory {
     /// Who may have read a file while no worker was watching it.
     fn unseen_readers(&self, entry: &Entry) -> Vec<Holder> {
         let Saved { entries, at, .. } = &self.previous_run;
-        if entry.widest_scope() != Scope::Machine || !entries.iter().any(|saved| saved.key == entry.key) {
+        // Until a file has been read, any program may be the one that it is for.
+        let are_readers_known = entries.iter().any(|saved| saved.key == entry.key && saved.was_read);
+        if entry.widest_scope() != Scope::Machine || !are_readers_known {
             return vec![entry.widest_scope().into()];
         }
         let known = entries.iter().filter(|saved| saved.place() == entry.place()).flat_map(|saved| &saved.holders);
@@ -247,6 +254,7 @@ impl Memory {
                         audience: audience.clone(),
                         written_at: at,
                         holders: BTreeSet::new(),
+                        was_read: false,
                         is_erased: false,
                         order: Some(order),
                         reported: None,
@@ -338,7 +346,9 @@ impl Memory {
             let earlier = entries.remove(position);
             entry.written_at = earlier.written_at;
             entry.holders.extend(earlier.holders);
+            entry.was_read |= earlier.was_read;
         }
+        entry.was_read |= entries.iter().any(|earlier| earlier.was_read);
         entries.push(entry);
         if entries.len() > FILES_PER_PATH_MAX {
             self.places.remove(&entries.remove(0).key);
@@ -375,6 +385,7 @@ impl Memory {
             let Some(entries) = self.entries.get_mut(place) else { continue };
             let Some(position) = entries.iter().position(|entry| entry.key == *key) else { continue };
             let (earlier, [entry, ..]) = entries.split_at_mut(position) else { continue };
+            entry.was_read = true;
             for holder in
                 holders.get_or_insert_with(|| entry.holders_after_read(file, opener, sighting, &ProcFs::default()))
             {

@@ -19,8 +19,8 @@
 //! once no process of the task has an earlier one: each has read the new version or ended (`values_in_use`).
 //!
 //! If the reader cannot be determined, or the kernel has dropped events, the reading is reported as unknown rather than
-//! guessed. So is that of an adopted file, which nobody watched while the worker was down. Neither readers nor
-//! deliveries ever wait for the watch.
+//! guessed. So is that of an adopted file, which nobody watched while the worker was down. Readers wait for the
+//! watch only in `start_scripts`.
 //!
 //! These readings decide about restarts. That an old value is unused needs a proof, which `memory` gives.
 
@@ -29,6 +29,7 @@ mod holders;
 mod kernel_events;
 mod memory;
 mod processes;
+mod start_scripts;
 mod survivors;
 mod units;
 mod values_in_use;
@@ -247,7 +248,8 @@ impl TaskReads {
         if let Some(thread) = self.event_thread().filter(|_| can_have_survivors) {
             let (done, is_done) = tokio::sync::oneshot::channel();
             thread.send_after_queued_reads(Message::ProcessEnded(self.task.clone(), self.created_at, done));
-            let _ = tokio::time::timeout(std::time::Duration::from_secs(5), is_done).await;
+            // The limit is only for a thread that has died.
+            let _ = tokio::time::timeout(std::time::Duration::from_secs(60), is_done).await;
         }
     }
 

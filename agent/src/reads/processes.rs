@@ -141,9 +141,12 @@ impl ProcessTable for ProcFs {
 }
 
 fn list_processes() -> BTreeMap<u32, ProcessStat> {
-    let Ok(entries) = std::fs::read_dir("/proc") else { return BTreeMap::new() };
-    let pids = entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok());
-    pids.filter_map(|pid| Some((pid, read_stat(pid)?))).collect()
+    list_pids().filter_map(|pid| Some((pid, read_stat(pid)?))).collect()
+}
+
+pub(super) fn list_pids() -> impl Iterator<Item = u32> {
+    let entries = std::fs::read_dir("/proc").into_iter().flatten();
+    entries.flatten().filter_map(|entry| entry.file_name().to_str()?.parse().ok())
 }
 
 /// Returns the tasks whose secrets directories are mounted for a process.

@@ -4,15 +4,18 @@
 //! mark. Each can be missing. Only root has mounts, servers such as nginx overwrite their variables, those of another
 //! user cannot be read, and `su` may reset limits.
 
+use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::Path;
 
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use wardroom_keys::SecretBytes;
 
-use super::processes::{ProcFs, Process, ProcessTable, Ticks};
+use super::processes::{ProcFs, Process, Ticks, list_pids};
 
 const PROC_FILE_BYTES_MAX: usize = 128 * 1024;
+/// A busy machine always has new processes, but no daemon forks this often in a row.
+const ROUNDS_MAX: usize = 10;
 
 /// Marks this process and its descendants as those of the task with this directory.
 ///
@@ -42,9 +45,13 @@ pub(super) fn descends_from_task(pid: u32, task: &str) -> bool {
 
 /// Finds a running process of the task's program that has started at `since` or later.
 pub(super) fn oldest_survivor(task: &str, since: Ticks) -> Option<Process> {
-    let all = ProcFs::default().all();
-    all.iter()
-        .map(|(&pid, stat)| Process { pid, started: stat.started })
-        .filter(|process| process.started >= since && descends_from_task(process.pid, task) && process.has_memory())
-        .min_by_key(|process| process.started)
+    // A daemon may fork and exit during the search, so also search the processes that have appeared meanwhile.
+    let mut searched = BTreeSet::new();
+    let rounds = (0..ROUNDS_MAX).map(|_| list_pids().filter(|pid| searched.insert(*pid)).collect::<Vec<u32>>());
+    rounds.take_while(|pids| !pids.is_empty()).find_map(|pids| {
+        pids.into_iter()
+            .filter_map(ProcFs::find)
+            .filter(|process| process.started >= since && descends_from_task(process.pid, task) && process.has_memory())
+            .min_by_key(|process| process.started)
+    })
 }

@@ -33,7 +33,7 @@ impl Watching {
         let (sender, memory) = channel();
         let on_memory = Arc::new(move |receipt| _ = sender.send(receipt));
         let all = Arc::new(Reads::Kernel(kernel(&callback, Memory::load(None, on_memory))));
-        let audience = Audience::Host { service: "app".into(), restarted_units: Vec::new() };
+        let audience = Audience::Host { service: "app".into(), restarts_units: true };
         // The tests of the whole program cover processes and containers, which need mounts.
         let reads = Arc::new(TaskReads::new(&all, &TaskId::new("t"), ExecutorKind::Files, audience));
         let home = tempfile::tempdir_in("/dev/shm").unwrap();
@@ -308,4 +308,24 @@ fn what_watching_costs() {
         times.sort();
         println!("{watcher:?}: one file to each of ten tasks in {:?} (median of {ROUNDS})", times[ROUNDS / 2]);
     }
+}
+
+#[test]
+fn a_file_without_known_readers_has_no_proof_after_a_restart() {
+    let home = tempfile::tempdir().unwrap();
+    let path = Some(home.path().join("readers.json"));
+    let watching = Watching::by(|callback, _| inotify(callback, Memory::load(path.clone(), Arc::new(drop))));
+    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(watching.reads.worker_reads.flush());
+    let (sender, receipts) = channel();
+    Memory::load(path, Arc::new(move |receipt| _ = sender.send(receipt)));
+    assert_eq!(receipts.try_recv().unwrap().programs, ["an unidentified program"]);
+}
+
+#[test]
+fn a_busy_thread_does_not_delay_the_news_that_readers_outlive_their_task() {
+    let (sender, threads) = channel();
+    let on_memory =
+        Arc::new(move |receipt: MemoryReceipt| _ = sender.send((receipt.outlives_task, std::thread::current().id())));
+    let _watching = Watching::by(|callback, _| inotify(callback, Memory::load(None, on_memory)));
+    assert_eq!(threads.try_recv(), Ok((true, std::thread::current().id())));
 }

@@ -3,13 +3,18 @@
 //! Both have a cgroup, which their processes inherit. The kernel lets a cgroup be removed only once it is empty, and a
 //! restart creates a new one. So its removal proves that everything that could have inherited a value has ended.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::sync::LazyLock;
 
+use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+
+/// These programs pass what they get to containers, so neither their own end nor that of their unit proves anything.
+pub(super) const CONTAINER_CLIENTS: [&str; 5] = ["docker", "docker-compose", "podman", "podman-compose", "nerdctl"];
 
 /// One run of a unit or a container.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
@@ -41,11 +46,26 @@ impl Unit {
         let mut ancestors = cgroup.ancestors();
         let unit = ancestors.find(|path| path.extension().is_some_and(|kind| kind == "service" || kind == "scope"));
         let cgroup = unit.unwrap_or(cgroup);
-        if OWN_CGROUP.as_ref()?.starts_with(cgroup) {
+        // A path with `..` is outside this machine's cgroup namespace.
+        if OWN_CGROUP.as_ref()?.starts_with(cgroup) || cgroup.starts_with("/..") {
             return None;
         }
         let directory = Path::new(HIERARCHY.0).join(cgroup.strip_prefix("/").ok()?);
         Some(Self { inode: directory.metadata().ok()?.ino(), directory })
+    }
+
+    /// Whether the unit's command is one of the [`CONTAINER_CLIENTS`]. systemd is asked once for each run of a unit.
+    pub(super) fn starts_containers(&self) -> bool {
+        static ANSWERS: Mutex<BTreeMap<Unit, bool>> = Mutex::new(BTreeMap::new());
+        if self.directory.extension().is_none_or(|kind| kind != "service") {
+            return false;
+        }
+        let mut answers = ANSWERS.lock();
+        if !answers.contains_key(self) {
+            answers.retain(|unit, _| !unit.has_ended());
+            answers.insert(self.clone(), runs_container_client(&ask_systemd(&self.name())));
+        }
+        answers[self]
     }
 
     pub(super) fn has_ended(&self) -> bool {
@@ -66,18 +86,43 @@ impl Unit {
     }
 }
 
-/// Asks systemd for the path in each `EnvironmentFile=`, with its unit if that is running.
-pub(super) fn environment_files() -> Vec<(PathBuf, Option<Unit>)> {
-    let mut show = Command::new("systemctl");
-    show.args(["show", "--all", "--property=ControlGroup,EnvironmentFiles", "*.service"]).stdin(Stdio::null());
-    let Ok(output) = show.output() else { return Vec::new() };
+/// An `EnvironmentFile=` of a service.
+pub(super) struct EnvironmentFile {
+    pub(super) path: PathBuf,
+    /// `None` unless the service is running.
+    pub(super) unit: Option<Unit>,
+    pub(super) is_for_containers: bool,
+}
+
+pub(super) fn environment_files() -> Vec<EnvironmentFile> {
     let mut files = Vec::new();
-    for properties in String::from_utf8_lossy(&output.stdout).split("\n\n") {
+    for properties in ask_systemd("*.service").split("\n\n") {
         let cgroup = properties.lines().find_map(|line| line.strip_prefix("ControlGroup=")).unwrap_or_default();
         for file in properties.lines().filter_map(|line| line.strip_prefix("EnvironmentFiles=")) {
-            let path = file.split(" (ignore_errors=").next().unwrap_or(file);
-            files.push((path.into(), Unit::of_cgroup(Path::new(cgroup))));
+            files.push(EnvironmentFile {
+                path: file.split(" (ignore_errors=").next().unwrap_or(file).into(),
+                unit: Unit::of_cgroup(Path::new(cgroup)),
+                is_for_containers: runs_container_client(properties),
+            });
         }
     }
     files
+}
+
+/// The properties of the units that match `pattern`, with an empty line between two units.
+fn ask_systemd(pattern: &str) -> String {
+    let mut show = Command::new("systemctl");
+    show.args(["show", "--all", "--property=ControlGroup,EnvironmentFiles,ExecStart", "--", pattern]);
+    show.stdin(Stdio::null())
+        .output()
+        .map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
+        .unwrap_or_default()
+}
+
+fn runs_container_client(properties: &str) -> bool {
+    let commands = properties.lines().filter(|line| line.starts_with("ExecStart="));
+    commands
+        .flat_map(str::split_whitespace)
+        .filter_map(|word| word.rsplit(['/', '=']).next())
+        .any(|name| CONTAINER_CLIENTS.contains(&name))
 }
