@@ -309,3 +309,18 @@ fn the_key_of_a_scheduled_rotation_that_an_operator_overtakes_is_retired() {
     fs::write(demo.dir.join("go"), "").unwrap();
     until("the key is retired", || (retired(&demo) == "key v0 orphan\n").then_some(()));
 }
+
+#[test]
+fn a_copy_of_a_key_cannot_be_removed_while_a_program_has_it() {
+    let demo = demo();
+    demo.feed(&["secret", "create", "copy", "-"], b"alpha").ok();
+    let daemon = format!("setsid -f timeout 99 sh -c '{}' >/dev/null 2>&1", pause(&demo));
+    demo.run(&["run", "--env", "KEY=copy", "--", "sh", "-c", &daemon]).ok();
+    demo.line("secret rm copy").refused(7, &["a credential of another secret", "(timeout)"]);
+    demo.line("secret revoke key --yes").ok();
+    demo.line("secret rm copy").ok();
+    let is_closed = || demo.line("secret exposure key@1 --format json").json()["closed"] == true;
+    assert!(!is_closed());
+    fs::write(demo.dir.join("go"), "").unwrap();
+    until("the leak is closed", || is_closed().then_some(()));
+}

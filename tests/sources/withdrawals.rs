@@ -296,3 +296,12 @@ fn a_removal_does_not_disable_an_account_that_another_secret_has() {
     site.demo.line("secret rm db").ok();
     assert!(!site.logs_in(&url));
 }
+
+#[test]
+fn a_disconnected_standby_keeps_a_leak_open() {
+    let Some(site) = Site::or_skip("a disconnected standby", "") else { return };
+    site.server.sql("SELECT pg_create_physical_replication_slot('standby')");
+    let rotation = site.demo.line("secret rotate db --erase-old --yes");
+    assert!(rotation.err.contains("standbys") && rotation.err.contains("PgBouncer"), "{}", rotation.err);
+    assert!(!site.is_closed("db@1"));
+}

@@ -146,4 +146,10 @@ fn warn_about_accounts(verdict: &mut Verdict, secret: &Secret, version: VersionS
     for text in warnings {
         verdict.note(NoteLevel::Warning, text);
     }
+    if secret.credentials.iter().any(|account| version.includes(account.version) && !credentials::is_key(account)) {
+        verdict.note(
+            NoteLevel::Note,
+            "restart any pooler such as PgBouncer, because it keeps its clients logged in".to_owned(),
+        );
+    }
 }

@@ -14,7 +14,7 @@ use crate::hooks::{SourceOperation, SourceReply};
 use crate::sources::requests::{
     SourcePath, check_may_change_credentials, current_value, issues_certificates, issuing_source_path,
 };
-use crate::sources::{equal_values, identities, uses, withdrawals};
+use crate::sources::{identities, uses, withdrawals};
 use crate::wire;
 use crate::wire::error::Failure;
 
@@ -221,45 +221,6 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
             "the previous credentials (v{}) are still in use: {}; {advice} `{}`",
             version.number, description.text, description.command
         )));
-    }
-    Ok(())
-}
-
-/// Refuses to remove a secret while a program may still use one of its accounts, which the removal would disable. The
-/// state itself refuses it while a service has the secret.
-pub(crate) async fn check_may_remove(context: &Context, id: &SecretId) -> Result<(), Failure> {
-    let versions: Vec<u32> = context.replica.read(|state| {
-        let accounts = state
-            .credentials_of(id)
-            .filter(|(key, account)| key.kind == Kind::Account && uses::must_wait_for_users(account));
-        accounts.map(|(key, _)| key.version).collect()
-    });
-    for version in versions {
-        let shared = equal_values::find(context, id, version);
-        let find_use = |state: &State| {
-            let mut holders = uses::holders_of_version(state, id, version, i64::MAX).into_iter();
-            let holder = holders.find(|reason| {
-                matches!(
-                    reason,
-                    Use::InMemory { .. } | Use::NodeDown { .. } | Use::LostCopy { .. } | Use::RenderedFile { .. }
-                )
-            });
-            holder.or_else(|| shared.iter().find_map(|shared| equal_values::as_use(state, shared, i64::MAX)))
-        };
-        // The files of a service that was just removed may still exist, and their proofs may be on their way.
-        withdrawals::wait_briefly_until(context, |state| {
-            find_use(state).is_none()
-                && !state.file_records_of_version(id, version).any(|(_, record)| record.erasure_pending)
-        })
-        .await;
-        if let Some(reason) = context.replica.read(find_use) {
-            let name = context.replica.read(|state| state.secret_name(id).to_owned());
-            let text = wire::credentials::describe_use(&reason, &name, version, Kind::Account).text;
-            return Err(Failure::precondition(format!(
-                "removing {name} disables its account, but {text}; to disable it anyway, first run \
-                 `wardroom secret revoke {name}`"
-            )));
-        }
     }
     Ok(())
 }

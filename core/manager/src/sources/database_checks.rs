@@ -10,12 +10,13 @@ use wardroom_state::event::ObjectKey;
 use wardroom_state::model::credential::{Credential, DatabaseCheck, Kind, Stage, is_same_role};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{ValueExpiry, Version};
+use wardroom_state::validate::SOURCE_PREFIX;
 use wardroom_state::{Feature, State};
 
 use crate::context::Context;
 use crate::hooks::SourceOperation;
 use crate::replica::next_change;
-use crate::sources::requests::SourcePath;
+use crate::sources::requests::{SourcePath, source_name};
 use crate::sources::{identities, uses, withdrawals};
 use crate::wire;
 use crate::wire::error::Failure;
@@ -26,7 +27,8 @@ const INTERVAL_MS: i64 = 300_000;
 const PAUSE: Duration = Duration::from_secs(1);
 const CONCURRENT_CHECKS: usize = 4;
 
-/// Checks each secret with database accounts at an interval, and after a rotation. Runs while this manager leads.
+/// Checks each secret with database accounts at an interval, after a rotation, and after a change of its source. Runs
+/// while this manager leads.
 pub(super) async fn keep_checking(context: &Context) {
     let mut applied = context.replica.subscribe();
     // For each secret, what its last check was based on, and when the next check is due.
@@ -39,9 +41,11 @@ pub(super) async fn keep_checking(context: &Context) {
             schedule.retain(|id, _| roles.contains_key(id));
             for (id, from) in roles {
                 let Some(secret) = state.secrets().get(&id) else { continue };
+                let source = state.find_secret(&format!("{SOURCE_PREFIX}{}", source_name(&from)));
                 // Any change may have fixed a known problem.
                 let inputs = (
                     secret.current,
+                    source.ok().and_then(|source| source.current),
                     postpone_at_ms(state, &id),
                     state.database_check(&id).map(|_| secret.version_index),
                 );
@@ -86,7 +90,7 @@ fn roles(state: &State) -> BTreeMap<SecretId, String> {
 /// Checks the secrets of a role, or of a whole source, for `source test`. Fails with the first problem.
 pub(crate) async fn test(context: &Context, tested: &str) -> Result<(), Failure> {
     for (id, from) in context.replica.read(roles) {
-        if !is_same_role(&from, tested) && !super::requests::source_name(&from).eq_ignore_ascii_case(tested) {
+        if !is_same_role(&from, tested) && !source_name(&from).eq_ignore_ascii_case(tested) {
             continue;
         }
         let check = check(context, &id, &from).await?;

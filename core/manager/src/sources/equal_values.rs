@@ -49,17 +49,19 @@ pub(super) fn versions_with_value(context: &Context, value: &SecretBytes) -> Vec
             secrets.filter(|secret| secret.versions.values().any(|version| may_be_equal(version.size as usize)));
         candidates.map(|secret| secret.id.clone()).collect()
     });
-    let mut found = Vec::new();
-    for id in candidates {
-        let fingerprints = identities::fingerprint_variants(context, &id, value);
-        context.replica.read(|state| {
-            let Some(secret) = state.secrets().get(&id) else { return };
-            for version in secret.versions.values().filter(|version| fingerprints.contains(&version.fingerprint)) {
-                found.push((id.clone(), version.number));
-            }
-        });
-    }
-    found
+    candidates
+        .iter()
+        .flat_map(|id| versions_in(context, id, value).into_iter().map(|number| (id.clone(), number)))
+        .collect()
+}
+
+/// Lists the versions of one secret that have or had `value`, with any line ending.
+pub(super) fn versions_in(context: &Context, id: &SecretId, value: &SecretBytes) -> Vec<u32> {
+    let fingerprints = identities::fingerprint_variants(context, id, value);
+    context.replica.read(|state| {
+        let versions = state.secrets().get(id).into_iter().flat_map(|secret| secret.versions.values());
+        versions.filter(|version| fingerprints.contains(&version.fingerprint)).map(|version| version.number).collect()
+    })
 }
 
 /// The fingerprint by which a retired key is recognized in every secret.

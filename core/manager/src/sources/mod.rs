@@ -36,6 +36,7 @@ pub(crate) mod due_secrets;
 pub(crate) mod equal_values;
 pub(crate) mod identities;
 pub(crate) mod legacy;
+pub(crate) mod removal;
 mod requests;
 pub(crate) mod rotate_hook;
 pub(crate) mod scheduled_rotations;

@@ -9,7 +9,7 @@ use wardroom_api::{DEFAULT_RETIRE_AFTER_MS, LostSwarmNode};
 use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Stage, Use};
 use wardroom_state::model::file_record::{FileRecord, FileRecordKey, Readers};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::node::NodeState;
+use wardroom_state::model::node::{Node, NodeState};
 use wardroom_state::model::rotation::RotationPhase;
 use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::model::service::ServiceSpec;
@@ -281,6 +281,9 @@ fn use_of_file(state: &State, key: &FileRecordKey, record: &FileRecord, now_ms: 
     let Some(copy) = in_memory else { return task.map(|task| Use::Task { service: service_name(state, task) }) };
     if now_ms < proof_due_ms(record) {
         return Some(Use::Rotation);
+    }
+    if copy.readers != Readers::Rendered && state.nodes().get(&key.node).is_none_or(Node::has_left) {
+        return Some(Use::LostCopy { location: copy.location() });
     }
     let service = match task.filter(|task| copy.readers == Readers::Task && !task.status.state.is_final()) {
         Some(stopping) if !stopping.is_live() => return Some(Use::Task { service: service_name(state, stopping) }),

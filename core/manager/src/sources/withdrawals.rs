@@ -205,7 +205,7 @@ async fn note_unreached_servers(
     }
     if found.has_standbys {
         unreached.push(format!(
-            "sessions on the standbys of {asked} go on; on each, run: {}",
+            "sessions on the standbys of {asked} go on; once each has caught up, run there: {}",
             sql(AccountStep::EndSessions)
         ));
     }

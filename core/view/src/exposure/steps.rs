@@ -359,7 +359,12 @@ fn other_secrets_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> O
     let shared = secret.shared_values.iter().filter(|shared| leak.versions.contains(&shared.version));
     let others: BTreeSet<String> = shared
         .filter_map(|shared| {
-            let other = view.secrets.get(&shared.other_secret_id)?;
+            let Some(other) = view.secrets.get(&shared.other_secret_id) else {
+                // Its programs outlive a removed secret.
+                let files =
+                    remains::files_in_use(view, &shared.other_secret_id, |number| number == shared.other_version);
+                return Some(format!("{}@{}", files.first()?.secret_name, shared.other_version));
+            };
             let versions = remains::versions_with_same_value(other, VersionScope::One(shared.other_version));
             let is_stored = versions.iter().any(|number| secrets::is_value_stored(view, &other.id, *number));
             let is_used = !remains::files_in_use(view, &other.id, |number| versions.contains(&number)).is_empty();

@@ -139,7 +139,7 @@ pub(crate) async fn remove(call: Call, request: v1::RemoveSecretRequest) -> Call
         // original may still be running, because programs there may still use the accounts.
         sources::check_may_change_credentials(&call, from)?;
     }
-    accounts::check_may_remove(&call, &secret).await?;
+    sources::removal::check(&call, &secret).await?;
 
     // First record the accounts and keys that have no record yet, because they cannot be identified without the values.
     let mut commands = identities::track_before_revoke(&call, &secret);

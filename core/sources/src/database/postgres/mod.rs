@@ -298,9 +298,12 @@ pub(super) async fn inspect(request: &SourceRequest<'_>, role: &str) -> Result<I
     let connection = Connection::log_in_as_source(request).await?;
     let [first, second] = super::credentials::account_names(role);
     let accounts = [query_account(&connection, role, &first).await?, query_account(&connection, role, &second).await?];
+    // A standby that is disconnected still has its slot, and still accepts the old passwords.
+    let has_standbys = "EXISTS (SELECT FROM pg_stat_replication) \
+        OR EXISTS (SELECT FROM pg_replication_slots WHERE slot_type = 'physical')";
     Ok(Inspection {
         enabled_accounts: enabled_names(accounts),
-        has_standbys: connection.is_true("EXISTS (SELECT FROM pg_stat_replication)").await?,
+        has_standbys: connection.is_true(has_standbys).await?,
         role_login: role_login_warning(&connection, role).await?,
         ..Inspection::default()
     })

@@ -1,0 +1,74 @@
+//! Refuses to remove a secret if a credential in use would then be withdrawn. The state itself refuses the removal
+//! while a service has the secret.
+
+use wardroom_state::State;
+use wardroom_state::model::credential::{CredentialKey, Kind, Use};
+use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::secret::SharedValue;
+
+use crate::context::Context;
+use crate::sources::{equal_values, identities, uses, withdrawals};
+use crate::wire::credentials::describe_use;
+use crate::wire::error::Failure;
+
+pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failure> {
+    let name = context.replica.read(|state| state.secret_name(id).to_owned());
+    let credentials: Vec<CredentialKey> = context.replica.read(|state| {
+        let was_delivered = state.file_records_of_secret(id).next().is_some();
+        let working = state.credentials().filter(|(_, credential)| uses::must_wait_for_users(credential));
+        let keys = working.map(|(key, _)| key);
+        keys.filter(|key| if key.secret == *id { key.kind == Kind::Account } else { was_delivered }).cloned().collect()
+    });
+    for key in credentials {
+        if key.secret == *id {
+            let shared = equal_values::find(context, id, key.version);
+            if let Some(reason) = lasting_use(context, id, key.version, &shared).await {
+                let text = describe_use(&reason, &name, key.version, key.kind).text;
+                return Err(Failure::precondition(format!(
+                    "removing {name} disables its account, but {text}; to disable it anyway, first run \
+                     `wardroom secret revoke {name}`"
+                )));
+            }
+            continue;
+        }
+        // Without this secret, nobody could tell that its users have the other one's credential.
+        for version in copies_of(context, &key, id) {
+            if let Some(reason) = lasting_use(context, id, version, &[]).await {
+                let text = describe_use(&reason, &name, version, key.kind).text;
+                return Err(Failure::precondition(format!(
+                    "{name} v{version} is also a credential of another secret, and {text}; once nothing uses it, run \
+                     `wardroom secret write-off {name}@{version}`"
+                )));
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The versions of the secret `id` that have or had the value of a credential.
+fn copies_of(context: &Context, key: &CredentialKey, id: &SecretId) -> Vec<u32> {
+    let stored = context.replica.read(|state| state.version(&key.secret, key.version).cloned());
+    let value = stored.and_then(|stored| identities::decrypt_version(context, &key.secret, &stored));
+    value.map(|value| equal_values::versions_in(context, id, &value)).unwrap_or_default()
+}
+
+/// Finds a use of the version, or of an equal one in `shared`, that outlasts the secret's services.
+async fn lasting_use(context: &Context, id: &SecretId, version: u32, shared: &[SharedValue]) -> Option<Use> {
+    let find_use = |state: &State| {
+        let mut holders = uses::holders_of_version(state, id, version, i64::MAX).into_iter();
+        let holder = holders.find(|reason| {
+            matches!(
+                reason,
+                Use::InMemory { .. } | Use::NodeDown { .. } | Use::LostCopy { .. } | Use::RenderedFile { .. }
+            )
+        });
+        holder.or_else(|| shared.iter().find_map(|shared| equal_values::as_use(state, shared, i64::MAX)))
+    };
+    // The files of a service that was just removed may still exist, and their proofs may be on their way.
+    withdrawals::wait_briefly_until(context, |state| {
+        find_use(state).is_none()
+            && !state.file_records_of_version(id, version).any(|(_, record)| record.erasure_pending)
+    })
+    .await;
+    context.replica.read(find_use)
+}
