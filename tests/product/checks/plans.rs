@@ -58,7 +58,7 @@ fn is_refused_for_hook(turn: &Turn<'_>) -> bool {
     }
     let mut keys = intent.credentials.values().filter(|key| turn.step.is_about(&key.secret));
     keys.any(|key| {
-        let is_named = text.contains(&format!("version {} of", key.number)) && text.contains("was revoked");
+        let is_named = text.contains(&format!("version {} of", key.number)) && text.contains("was retired");
         is_named && intent.stores(&key.marker) && matches!(turn.lab.servers.log_in(&key.marker), Some(Err(_)))
     })
 }
