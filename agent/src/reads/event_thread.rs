@@ -94,7 +94,7 @@ impl EventThread {
     ) {
         let tracker = &self.shared.tracker;
         // The managers take a task's end for a proof unless they have heard this, so it cannot wait for another thread.
-        for key in keys.iter().filter(|_| readers.audience != Audience::Task) {
+        for key in keys.iter().filter(|_| readers.audience.outlives_task()) {
             (tracker.on_memory)(MemoryReceipt { outlives_task: true, ..key.memory_receipt() });
         }
         if let (Some(file), Reading::Watched, Audience::Host { restarts_units: true, .. }) =

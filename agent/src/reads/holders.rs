@@ -68,9 +68,15 @@ impl Holder {
                 let all = processes.all();
                 // We see each read a little late, so a process that started just before may have the new value.
                 let in_between = written_at.max(reader.started)..reread_at.saturating_sub(EVENT_DELAY);
-                let mut others =
-                    all.iter().filter(|(pid, stat)| **pid != reader.pid && in_between.contains(&stat.started));
-                !others.any(|(pid, _)| self.may_have_inherited(*pid, reader, &all))
+                let mut later =
+                    all.iter().filter(|(pid, stat)| **pid != reader.pid && stat.started >= in_between.start);
+                !later.any(|(&pid, stat)| {
+                    if lineage(pid, &all).any(|ancestor| ancestor == reader.pid) {
+                        in_between.contains(&stat.started)
+                    } else {
+                        self.is_orphan(pid, reader, &all)
+                    }
+                })
             }
             (None, _, Scope::Process(process)) => !process.is_running(),
             (None, _, Scope::Unit(unit)) => unit.has_ended(),
@@ -78,11 +84,8 @@ impl Holder {
         }
     }
 
-    /// Whether the process descends from `reader`, or is an orphan in the same scope and so may have done.
-    fn may_have_inherited(&self, pid: u32, reader: Process, all: &BTreeMap<u32, ProcessStat>) -> bool {
-        if lineage(pid, all).any(|ancestor| ancestor == reader.pid) {
-            return true;
-        }
+    /// Whether the process is an orphan in the same scope. Whenever it has started, its parent may have had the value.
+    fn is_orphan(&self, pid: u32, reader: Process, all: &BTreeMap<u32, ProcessStat>) -> bool {
         let is_in_scope = |pid| match &self.scope {
             Scope::Task(task) | Scope::Program(_, task) => descends_from_task(pid, task),
             Scope::Unit(unit) => Unit::of_process(pid).as_ref() == Some(unit),

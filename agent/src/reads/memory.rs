@@ -1,8 +1,8 @@
 //! Proves to the managers that no program has the value of an erased file any more. Without that proof, they do not
 //! withdraw a credential or call a leak closed.
 //!
-//! A thread keeps the [`Holder`]s of each file. Programs of the host outlive tasks and workers, so their entries are
-//! saved in the state directory. Losing an entry is safe, because it only means that no proof is ever sent.
+//! A thread keeps the [`Holder`]s of each file. Programs outside containers can outlive tasks and workers, so their
+//! entries are saved in the state directory.
 //!
 //! # Assumptions
 //!
@@ -44,12 +44,20 @@ pub(crate) type MemoryCallback = Arc<dyn Fn(MemoryReceipt) + Send + Sync>;
 pub enum Audience {
     #[default]
     Task,
+    /// Like [`Self::Task`], but its processes, which have started since this time, can leave it.
+    Processes(u64),
     /// A program that outlives its task, by process id and start time: `wardroom run`, or a daemon that a task left.
     Run(u32, u64),
     Host {
         service: String,
         restarts_units: bool,
     },
+}
+
+impl Audience {
+    pub(super) fn outlives_task(&self) -> bool {
+        matches!(self, Self::Run(..) | Self::Host { .. })
+    }
 }
 
 /// Since when the reads of a file are seen.
@@ -108,7 +116,7 @@ impl Entry {
     /// Who may have the value after a read by an unknown process.
     fn widest_scope(&self) -> Scope {
         match self.audience {
-            Audience::Task => Scope::Task(self.key.task.clone()),
+            Audience::Task | Audience::Processes(_) => Scope::Task(self.key.task.clone()),
             Audience::Run(pid, started) => Scope::Program(Process { pid, started }, self.key.task.clone()),
             Audience::Host { .. } => Scope::Machine,
         }
@@ -126,6 +134,12 @@ impl Entry {
         }
     }
 
+    /// Makes a process that has outlived the task, and its descendants, the only holders.
+    fn follow(&mut self, survivor: Process) {
+        self.audience = Audience::Run(survivor.pid, survivor.started);
+        self.holders = [self.widest_scope().into()].into();
+    }
+
     fn drop_released_holders(&mut self, processes: &ProcFs) {
         self.holders =
             std::mem::take(&mut self.holders).into_iter().filter_map(Holder::without_exited_processes).collect();
@@ -138,7 +152,7 @@ impl Entry {
 
     /// Tells the managers about a change. They assume by themselves that a task has the values of its files.
     fn report(&mut self, callback: &MemoryCallback) {
-        let outlives_task = self.audience != Audience::Task;
+        let outlives_task = self.audience.outlives_task();
         let names: BTreeSet<String> =
             self.holders.iter().filter(|_| self.is_erased && outlives_task).map(Holder::name).collect();
         let mut programs = Vec::from_iter(names);
@@ -199,7 +213,17 @@ impl Memory {
             is_saved: true,
             callback,
         };
+        let mut survivors = BTreeMap::new();
         for mut entry in memory.previous_run.entries.clone() {
+            // Such a task ends with its worker, which has crashed before it could look for survivors.
+            if let Audience::Processes(since) = entry.audience {
+                let task = &entry.key.task;
+                let Some(survivor) = *survivors.entry(task.clone()).or_insert_with(|| oldest_survivor(task, since))
+                else {
+                    continue;
+                };
+                entry.follow(survivor);
+            }
             if !entry.is_erased {
                 entry.holders.extend(memory.unseen_readers(&entry));
             }
@@ -296,7 +320,7 @@ impl Memory {
             Message::TaskEnded(task) => {
                 for key in self.keys_of(&task) {
                     let Some(place) = self.places.get(&key).cloned() else { continue };
-                    self.remove_where(&place, |entry| entry.audience == Audience::Task && entry.is_erased);
+                    self.remove_where(&place, |entry| !entry.audience.outlives_task() && entry.is_erased);
                 }
             }
             Message::LostEvents => {
@@ -322,8 +346,7 @@ impl Memory {
                 if !entry.holders.is_empty()
                     && let Some(process) = survivor.get_or_insert_with(|| oldest_survivor(task, started))
                 {
-                    entry.audience = Audience::Run(process.pid, process.started);
-                    entry.holders = [entry.widest_scope().into()].into();
+                    entry.follow(*process);
                     entry.report(&callback);
                 }
             });
@@ -369,6 +392,7 @@ impl Memory {
         let Some(entries) = self.entries.get_mut(place) else { return };
         for entry in entries.extract_if(.., |entry| is_obsolete(entry)) {
             self.places.remove(&entry.key);
+            self.is_saved &= entry.audience == Audience::Task;
         }
         if entries.is_empty() {
             self.entries.remove(place);
@@ -412,7 +436,7 @@ impl Memory {
             for entry in self.entries.get_mut(&place).into_iter().flatten() {
                 entry.drop_released_holders(&processes);
                 entry.report(&self.callback);
-                if entry.is_released() && entry.audience != Audience::Task {
+                if entry.is_released() && entry.audience.outlives_task() {
                     self.proofs.push_front(entry.key.clone());
                     self.proofs.truncate(PROOFS_KEPT);
                     self.is_saved = false;

@@ -55,7 +55,7 @@ pub use self::memory::Audience;
 use self::memory::{Memory, MemoryCallback, Message};
 pub(crate) use self::processes::boot_id;
 pub use self::processes::process_start_time;
-use self::processes::{ProcFs, ProcessTable, Ticks};
+use self::processes::{ProcFs, ProcessTable};
 pub(crate) use self::survivors::mark_as_program_of;
 pub(crate) use self::values_in_use::SavedReads;
 use crate::assignments::AssignedFile;
@@ -136,14 +136,19 @@ pub struct TaskReads {
     worker_reads: Arc<Reads>,
     task: String,
     readers: Arc<Readers>,
-    created_at: Ticks,
 }
 
 impl TaskReads {
     pub(crate) fn new(worker_reads: &Arc<Reads>, task: &TaskId, executor: ExecutorKind, audience: Audience) -> Self {
+        let audience = match (&**worker_reads, executor, audience) {
+            // A files task with this audience is that of a runner.
+            (Reads::Kernel(_), ExecutorKind::Process | ExecutorKind::Files, Audience::Task) => {
+                Audience::Processes(ProcFs::default().now())
+            }
+            (.., audience) => audience,
+        };
         let readers = Arc::new(Readers { executor, audience, ..Readers::default() });
-        let created_at = if matches!(**worker_reads, Reads::Kernel(_)) { ProcFs::default().now() } else { 0 };
-        Self { worker_reads: Arc::clone(worker_reads), task: task.to_string(), readers, created_at }
+        Self { worker_reads: Arc::clone(worker_reads), task: task.to_string(), readers }
     }
 
     /// Starts watching a newly written file for reads, before the task can see it.
@@ -241,13 +246,9 @@ impl TaskReads {
 
     /// Reports any daemon that the task's process has left behind. Call it before the task's last report.
     pub(crate) async fn report_survivors(&self) {
-        let Readers { executor, audience, .. } = &*self.readers;
-        // A files task with this audience is that of a runner. Nothing outlives a container.
-        let can_have_survivors =
-            matches!(executor, ExecutorKind::Process | ExecutorKind::Files) && *audience == Audience::Task;
-        if let Some(thread) = self.event_thread().filter(|_| can_have_survivors) {
+        if let (Some(thread), &Audience::Processes(since)) = (self.event_thread(), &self.readers.audience) {
             let (done, is_done) = tokio::sync::oneshot::channel();
-            thread.send_after_queued_reads(Message::ProcessEnded(self.task.clone(), self.created_at, done));
+            thread.send_after_queued_reads(Message::ProcessEnded(self.task.clone(), since, done));
             // The limit is only for a thread that has died.
             let _ = tokio::time::timeout(std::time::Duration::from_secs(60), is_done).await;
         }

@@ -315,10 +315,7 @@ fn a_file_without_known_readers_has_no_proof_after_a_restart() {
     let home = tempfile::tempdir().unwrap();
     let path = Some(home.path().join("readers.json"));
     let watching = Watching::by(|callback, _| inotify(callback, Memory::load(path.clone(), Arc::new(drop))));
-    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(watching.reads.worker_reads.flush());
-    let (sender, receipts) = channel();
-    Memory::load(path, Arc::new(move |receipt| _ = sender.send(receipt)));
-    assert_eq!(receipts.try_recv().unwrap().programs, ["an unidentified program"]);
+    assert_eq!(holders_after_restart(&watching.reads.worker_reads, path), ["an unidentified program"]);
 }
 
 #[test]
@@ -328,4 +325,35 @@ fn a_busy_thread_does_not_delay_the_news_that_readers_outlive_their_task() {
         Arc::new(move |receipt: MemoryReceipt| _ = sender.send((receipt.outlives_task, std::thread::current().id())));
     let _watching = Watching::by(|callback, _| inotify(callback, Memory::load(None, on_memory)));
     assert_eq!(threads.try_recv(), Ok((true, std::thread::current().id())));
+}
+
+#[test]
+fn a_process_that_outlives_a_crashed_worker_still_has_its_value() {
+    let home = tempfile::tempdir().unwrap();
+    let path = Some(home.path().join("readers.json"));
+    let worker = Reads::start(Watcher::Kernel(path.clone()), Arc::new(|_, _| ()), Arc::new(drop));
+    let task = format!("crashed-{}", std::process::id());
+    TaskReads::new(&worker, &TaskId::new(&*task), ExecutorKind::Process, Audience::Task).watch_new_file(
+        &wanted(),
+        &[],
+        None,
+    );
+    let mut survivor = Command::new("cat")
+        .env("DIR", format!("/{task}/secrets"))
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .spawn()
+        .unwrap();
+    writeln!(survivor.stdin.as_ref().unwrap(), "started").unwrap();
+    BufReader::new(survivor.stdout.take().unwrap()).lines().next().unwrap().unwrap();
+    assert_eq!(holders_after_restart(&worker, path), [format!("process {} (cat)", survivor.id())]);
+    survivor.wait().unwrap();
+}
+
+/// Returns whom the next run of the worker reports as having the first file.
+fn holders_after_restart(worker: &Reads, path: Option<PathBuf>) -> Vec<String> {
+    tokio::runtime::Builder::new_current_thread().build().unwrap().block_on(worker.flush());
+    let (sender, receipts) = channel();
+    Memory::load(path, Arc::new(move |receipt| _ = sender.send(receipt)));
+    receipts.try_recv().unwrap().programs
 }

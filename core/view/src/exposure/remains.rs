@@ -97,7 +97,9 @@ pub(super) fn is_unreachable(view: &ClusterView, file: &FileRecord) -> bool {
 pub fn can_restart_readers(view: &ClusterView, file: &FileRecord) -> bool {
     let service = view.tasks.get(&file.task_id).and_then(|task| view.services.get(&task.service_id));
     let spec = service.and_then(|service| service.spec.as_ref());
-    spec.is_some_and(|spec| spec.executor() != Executor::Files) && !is_unreachable(view, file)
+    spec.is_some_and(|spec| spec.executor() != Executor::Files)
+        && file.memory.as_ref().is_none_or(|copy| copy.ends_with_task)
+        && !is_unreachable(view, file)
 }
 
 /// Names the programs that may have the file's value, such as `web.1 on ember` or `app.service on ember`.
