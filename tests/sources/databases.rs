@@ -173,6 +173,11 @@ fn a_restored_cluster_changes_no_login_while_the_old_one_may_run() {
     until("the restored account is disabled", || (open() == "app_2").then_some(()));
     restored.run(&["swarm", "update", "--old-cluster-gone"]).ok();
     assert_eq!(restored.run(&["secret", "inspect", "db"]).json()[0]["Current"], 2);
+    until("the old cluster's programs count", || {
+        restored.run(&["status", "--all"]).out.contains("before the restore").then_some(())
+    });
+    assert!(open().contains("app_2"));
+    restored.run(&["secret", "revoke", "db@1", "--yes", "--detach"]).ok();
     until("the old cluster's account is disabled", || (open() == "app_1").then_some(()));
     assert!(!restored.run(&["status"]).out.contains("cannot be rotated"));
     restored.run(&["secret", "rotate", "db", "--yes"]).ok();

@@ -180,6 +180,13 @@ pub(crate) fn uses_of_version(state: &State, secret: &Secret, version: u32, kind
         uses.insert(Use::Rotation);
     }
 
+    // A backup knows nothing of the deliveries that came after it.
+    let is_restored =
+        secret.versions.get(&version).is_some_and(|stored| stored.created_at_ms < state.restore_confirmed_at_ms());
+    if is_restored && state.credential_of(&secret.id, version, kind).is_some_and(must_wait_for_users) {
+        uses.insert(Use::InMemory { location: "a program from before the restore".to_owned(), service: None });
+    }
+
     // Keep an old key if the last rotation has failed or the secret has no current version, because it may be the only
     // key that works. Database accounts do not need this, because a new account is tested before its rotation starts.
     let last_rotation = state.rotations_of(&secret.id).max_by_key(|rotation| rotation.to);
