@@ -127,9 +127,13 @@ pub(crate) fn has_ended_early(service: &Service, task: &Task) -> bool {
 }
 
 /// Whether one of the task's secret files holds a version that was marked as failed, because the rotation to it was
-/// rolled back.
+/// rolled back. A version that the service pins does not count, because its next task gets that again.
 pub(crate) fn has_failed_version(state: &State, task: &Task) -> bool {
-    task.files.iter().any(|file| is_failed_version(state, file))
+    let is_pinned = |file: &SecretFile| {
+        let mut grants = state.services().get(&task.service).into_iter().flat_map(|service| &service.spec.grants);
+        grants.any(|grant| grant.target == file.target && grant.pinned == Some(file.version))
+    };
+    task.files.iter().any(|file| is_failed_version(state, file) && !is_pinned(file))
 }
 
 /// Whether the file holds a secret version that was marked as failed, because the rotation to it was rolled back.

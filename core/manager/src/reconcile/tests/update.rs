@@ -1,8 +1,10 @@
 //! Tests of updates: they change every slot by the service's settings, and pause or roll back when their tasks fail.
 
+use wardroom_state::command::Command;
 use wardroom_state::model::constraint::Constraint;
 use wardroom_state::model::file_record::FileRecordState;
 use wardroom_state::model::ids::{ServiceId, TaskId};
+use wardroom_state::model::rotation::RotationSteer;
 use wardroom_state::model::service::{
     Executor, FailureAction, Grant, Mode, OnChange, Port, Protocol, RestartCondition, RollOrder, ServiceSpec,
     UpdateState,
@@ -409,4 +411,19 @@ fn an_outdated_task_keeps_the_owner_of_its_files() {
     let mut owners: Vec<u32> = cluster.live().iter().map(|task| task.files[0].uid).collect();
     owners.sort_unstable();
     assert_eq!(owners, [0, 1000]);
+}
+
+#[test]
+fn an_update_that_pins_a_rolled_back_version_is_paused_when_its_task_fails() {
+    let mut cluster = web(2, |spec| spec.update.monitor_ms = 5_000);
+    let rotation = cluster.rotate("db");
+    cluster.apply(Command::SteerRotation { rotation, steer: RotationSteer::Cancel });
+    cluster.settle_in_time();
+    cluster.update("web", |spec| {
+        spec.grants[0].pinned = Some(2);
+        spec.run.force += 1;
+    });
+    fail_first_replaced(&mut cluster);
+    cluster.rounds();
+    assert_eq!(status(&cluster).0, UpdateState::Paused);
 }
