@@ -74,3 +74,12 @@ fn the_next_step_of_a_current_value_says_what_to_add() {
     demo.line(&format!("{command} --generate 32 --yes")).ok();
     assert!(!demo.line("secret exposure db@1").ok().contains("Add the new value"));
 }
+
+#[test]
+fn a_plan_recognizes_an_erased_value_with_another_line_ending() {
+    let demo = Demo::empty(&binary());
+    demo.feed(&["secret", "create", "db", "-"], b"first value").ok();
+    demo.line("secret rotate db --generate 32 --erase-old --yes").ok();
+    let plan = demo.feed(&["secret", "rotate", "db", "-", "--plan"], b"first value\n").ok();
+    assert!(plan.contains("version 1") && !plan.contains("no problem found"), "{plan}");
+}

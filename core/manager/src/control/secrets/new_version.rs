@@ -196,7 +196,7 @@ fn plan_rotation(
     };
     // With the fingerprint, the plan warns if the value was used before. A rollback needs no such warning.
     let fingerprint = match value {
-        Some(value) if value.earlier_version.is_none() => Some(value.fingerprint),
+        Some(value) if value.earlier_version.is_none() => Some(fingerprint_as_used_before(call, id, value)),
         _ => None,
     };
     let now_ms = call.now_ms();
@@ -227,6 +227,19 @@ fn plan_rotation(
         }
         Ok(plan)
     })
+}
+
+/// The value's fingerprint, or that of an old version which has it with another line ending.
+fn fingerprint_as_used_before(call: &Call, id: &SecretId, value: &RotationValue) -> [u8; 32] {
+    let variants = identities::fingerprint_variants(call, id, &value.bytes);
+    let used = call.replica.read(|state| {
+        let secret = state.secrets().get(id)?;
+        let equal = secret.versions.values().filter(|version| variants.contains(&version.fingerprint));
+        // The plan would refuse the current value, but correcting its line ending is allowed.
+        let closest = equal.max_by_key(|version| Some(version.number) == secret.current)?;
+        (Some(closest.number) != secret.current).then_some(closest.fingerprint)
+    });
+    used.unwrap_or(value.fingerprint)
 }
 
 /// Finds the current value in other secrets, if the rotation is going to erase or withdraw it.
