@@ -80,7 +80,9 @@ pub(crate) async fn check_next_value(context: &Context, id: &SecretId) -> Result
 
     let source = SourcePath::resolve(context, &from)?;
     if !context.hooks.generates_values(&source.definition) {
-        source.request_and_record_status(context, SourceOperation::Read).await?;
+        let value = source.request_and_record_status(context, SourceOperation::Read).await?.value;
+        let key = identities::key_fingerprint(context, id, &value);
+        context.replica.read(|state| state.check_key_not_retired(id, key))?;
         return Ok(Vec::new());
     }
     check_may_issue(context, &source, &from, Some(id), max_age_ms)?;
