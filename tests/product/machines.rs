@@ -161,7 +161,7 @@ fn inode(path: &Path) -> Option<(u64, u64)> {
 /// Returns the program of this lab whose `sleep` child is `process`, a directory in `/proc`. The program passes what it
 /// has read to that child, in the variable `HAS`.
 fn read_program(process: &Path, machines: &Machines) -> Option<Program> {
-    if fs::read(process.join("cmdline")).ok()? != b"sleep\09999\0" {
+    if !is_child_of_program(process) {
         return None;
     }
     let environment = fs::read_to_string(process.join("environ")).ok()?;
@@ -169,8 +169,7 @@ fn read_program(process: &Path, machines: &Machines) -> Option<Program> {
         return None;
     }
 
-    let status = fs::read_to_string(process.join("status")).ok()?;
-    let pid = status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()?;
+    let pid = parent_of(process)?;
     let pairs = variable(&environment, "HAS")?.lines().filter_map(|line| line.split_once(':'));
     let contents = pairs.map(|(target, text)| (target.to_owned(), text.to_owned())).collect();
 
@@ -178,6 +177,25 @@ fn read_program(process: &Path, machines: &Machines) -> Option<Program> {
     let directory = inode(&process.join("cwd"))?;
     let (id, task) = machines.tasks.iter().find(|(_, task)| inode(&task.path) == Some(directory))?;
     is_running(pid).then(|| Program { pid, task: id.clone(), machine: task.machine, contents })
+}
+
+fn is_child_of_program(process: &Path) -> bool {
+    fs::read(process.join("cmdline")).is_ok_and(|arguments| arguments == b"sleep\09999\0")
+}
+
+fn parent_of(process: &Path) -> Option<u32> {
+    let status = fs::read_to_string(process.join("status")).ok()?;
+    status.lines().find_map(|line| line.strip_prefix("PPid:"))?.trim().parse().ok()
+}
+
+/// The mounts and variables of the children that killed programs have left behind. They contain their tasks' ids.
+pub(crate) fn traces_of_orphans() -> String {
+    entries(Path::new("/proc"))
+        .filter(|process| is_child_of_program(process) && parent_of(process).is_some_and(|pid| !is_running(pid)))
+        .flat_map(|process| {
+            ["mountinfo", "environ"].map(|name| fs::read_to_string(process.join(name)).unwrap_or_default())
+        })
+        .collect()
 }
 
 /// Whether this process is still a `$PROGRAM`.

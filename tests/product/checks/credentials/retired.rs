@@ -9,7 +9,7 @@ use wardroom_api::v1::{Executor, OnChange, RotationPhase, Secret, Version};
 
 use crate::checks::{Check, Turn, Verdict};
 use crate::lab::Lab;
-use crate::machines::{CI, entries};
+use crate::machines::{CI, entries, traces_of_orphans};
 use crate::units;
 use crate::values::{is_password, markers};
 use crate::world::{RunningTask, World};
@@ -221,6 +221,13 @@ impl Retired {
             || world.running().any(|running| self.may_be_in_task(turn.lab, &running, marker))
             || self.may_be_on_host(turn.lab, marker)
             || may_be_in_swarm
+            || self.may_be_in_orphan(marker)
+    }
+
+    /// Whether a process that could have inherited the value has outlived its task.
+    fn may_be_in_orphan(&self, marker: &str) -> bool {
+        let traces = traces_of_orphans();
+        self.assigned.iter().any(|(task, assigned)| assigned == marker && traces.contains(task))
     }
 
     /// Whether a task may have read the value. Its program reads through a child, so only its end is proof then.
