@@ -147,6 +147,8 @@ impl StateDir {
     pub fn wipe(&self) -> io::Result<()> {
         self.wipe_keys()?;
         delete_file(&self.dir.join(ENGINE_FILE))?;
+        // The worker saves there who has read its files.
+        delete_file(&self.dir.join("readers.json"))?;
         Manifest::remove(&self.dir)
     }
 
