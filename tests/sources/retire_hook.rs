@@ -324,3 +324,18 @@ fn a_copy_of_a_key_cannot_be_removed_while_a_program_has_it() {
     fs::write(demo.dir.join("go"), "").unwrap();
     until("the leak is closed", || is_closed().then_some(()));
 }
+
+#[test]
+fn a_key_waits_for_the_readers_of_a_removed_secret_that_had_it() {
+    let demo = demo();
+    demo.feed(&["secret", "create", "earlier", "-"], b"beta\n").ok();
+    let daemon = format!("setsid -f timeout 99 sh -c '{}' >/dev/null 2>&1", pause(&demo));
+    demo.run(&["run", "--env", "KEY=earlier", "--", "sh", "-c", &daemon]).ok();
+    demo.line("secret rm earlier").ok();
+    rotate(&demo, "beta").ok();
+    rotate(&demo, "gamma").ok();
+    await_finding(&demo, 2, "(timeout)");
+    assert!(!retired(&demo).contains("beta"));
+    fs::write(demo.dir.join("go"), "").unwrap();
+    await_destroyed(&demo, 2);
+}

@@ -1,5 +1,7 @@
 //! Finds a credential's value in other secrets. Each secret has its own fingerprints, so this needs the plaintext.
 
+use std::collections::BTreeSet;
+
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::credential::{Identity, Use};
@@ -34,8 +36,12 @@ pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<Shared
 
 /// The reason to keep a credential working, if the other secret's version is in use.
 pub(crate) fn as_use(state: &State, shared: &SharedValue, now_ms: i64) -> Option<Use> {
-    let name = state.secret_name(&shared.other_secret).to_owned();
-    let reason = Use::OtherSecret { id: shared.other_secret.clone(), name, version: shared.other_version };
+    let (id, version) = (shared.other_secret.clone(), shared.other_version);
+    let Some(other) = state.secrets().get(&id) else {
+        let location = uses::memory_copy_of(state, &id, version)?.location();
+        return Some(Use::RemovedSecret { id, version, location });
+    };
+    let reason = Use::OtherSecret { id, name: other.name.to_string(), version };
     uses::is_used_in_other_secret(state, &reason, now_ms).then_some(reason)
 }
 
@@ -52,7 +58,20 @@ pub(super) fn versions_with_value(context: &Context, value: &SecretBytes) -> Vec
     candidates
         .iter()
         .flat_map(|id| versions_in(context, id, value).into_iter().map(|number| (id.clone(), number)))
+        .chain(removed_versions_with_value(context, value))
         .collect()
+}
+
+/// Lists the versions of removed secrets that had `value`, as long as programs may have them.
+fn removed_versions_with_value(context: &Context, value: &SecretBytes) -> impl Iterator<Item = (SecretId, u32)> {
+    let versions: BTreeSet<_> = context.replica.read(|state| {
+        let copies = state.memory_copies_of_removed_secrets();
+        copies.filter_map(|(key, copy)| Some((key.secret.clone(), key.version, copy.fingerprint?))).collect()
+    });
+    versions
+        .into_iter()
+        .filter(|(id, _, fingerprint)| identities::fingerprint_variants(context, id, value).contains(fingerprint))
+        .map(|(id, version, _)| (id, version))
 }
 
 /// Lists the versions of one secret that have or had `value`, with any line ending.

@@ -31,7 +31,7 @@ pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failur
             }
             continue;
         }
-        // Without this secret, nobody could tell that its users have the other one's credential.
+        // Without this secret, nobody could tell that its rendered files have the other one's credential.
         for version in copies_of(context, &key, id) {
             if let Some(reason) = lasting_use(context, id, version, &[]).await {
                 let text = describe_use(&reason, &name, version, key.kind).text;

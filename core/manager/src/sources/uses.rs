@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use wardroom_api::{DEFAULT_RETIRE_AFTER_MS, LostSwarmNode};
 use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Stage, Use};
-use wardroom_state::model::file_record::{FileRecord, FileRecordKey, Readers};
+use wardroom_state::model::file_record::{FileRecord, FileRecordKey, MemoryCopy, Readers};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::node::{Node, NodeState};
 use wardroom_state::model::rotation::RotationPhase;
@@ -71,6 +71,9 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
 
 /// Whether `reason` names a version of another secret that is still in use, or kept valid for a rollback.
 pub(super) fn is_used_in_other_secret(state: &State, reason: &Use, now_ms: i64) -> bool {
+    if let Use::RemovedSecret { id, version, .. } = reason {
+        return memory_copy_of(state, id, *version).is_some();
+    }
     let Use::OtherSecret { id, version, .. } = reason else { return false };
     let Some(other) = state.secrets().get(id) else { return false };
     let key = CredentialKey { secret: id.clone(), version: *version, kind: Kind::Key };
@@ -81,6 +84,11 @@ pub(super) fn is_used_in_other_secret(state: &State, reason: &Use, now_ms: i64) 
         || uses_of_version(state, other, *version, Kind::Key, now_ms)
             .iter()
             .any(|reason| *reason != Use::FailedRotation)
+}
+
+/// Returns one of the places where programs may have a version.
+pub(super) fn memory_copy_of(state: &State, id: &SecretId, version: u32) -> Option<MemoryCopy> {
+    state.file_records_of_version(id, version).find_map(|(key, _)| Some(state.memory_copy(key)?.into_owned()))
 }
 
 /// Whether the current value cannot take the credential's place, because its issuer has never heard of it.

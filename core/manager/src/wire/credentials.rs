@@ -87,7 +87,7 @@ pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind)
             format!("{location} may still use it, and has not restarted"),
             &format!("service update --force {service}"),
         ),
-        Use::InMemory { location, service: None } => {
+        Use::InMemory { location, service: None } | Use::RemovedSecret { location, .. } => {
             let text =
                 format!("{location} may still use it; restart that first, because revoking the version does not wait");
             credential_use(ByPerson, text, &revoke)

@@ -74,6 +74,7 @@ fn format_of_use(reason: &Use) -> u8 {
         Use::InMemory { .. }
         | Use::LostCopy { .. }
         | Use::OtherSecret { .. }
+        | Use::RemovedSecret { .. }
         | Use::NoSuccessor
         | Use::TimeToGoBack { .. } => 9,
         _ => 8,

@@ -167,6 +167,12 @@ pub enum Use {
     TimeToGoBack {
         until_ms: i64,
     },
+    /// The programs at `location` have got the same value from a secret that was removed.
+    RemovedSecret {
+        id: SecretId,
+        version: u32,
+        location: String,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -134,6 +134,8 @@ impl FileRecord {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemoryCopy {
     pub secret_name: String,
+    /// The version's fingerprint, by which the value is recognized after its secret was removed.
+    pub fingerprint: Option<[u8; 32]>,
     pub hostname: String,
     pub task_name: String,
     pub readers: Readers,

@@ -26,6 +26,10 @@ impl State {
         copies.filter(|(key, _)| !self.file_records().get(*key).is_some_and(FileRecord::is_live))
     }
 
+    pub fn memory_copies_of_removed_secrets(&self) -> impl Iterator<Item = (&FileRecordKey, &MemoryCopy)> {
+        self.secrets.memory_copies.iter().filter(|(key, _)| !self.secrets().contains_key(&key.secret))
+    }
+
     /// Describes who can read a delivered file. Returns `None` if no such program can be running.
     pub(crate) fn new_memory_copy(&self, key: &FileRecordKey) -> Option<MemoryCopy> {
         let task = self.tasks().get(&key.task).filter(|task| !self.syncs_swarm(task))?;
@@ -47,7 +51,15 @@ impl State {
             return None;
         }
         let secret_name = self.secret_name_of_file(key)?.to_owned();
-        Some(MemoryCopy { secret_name, hostname, task_name: task.name.clone(), readers, programs: Vec::new() })
+        let fingerprint = self.version(&key.secret, key.version).map(|version| version.fingerprint);
+        Some(MemoryCopy {
+            secret_name,
+            fingerprint,
+            hostname,
+            task_name: task.name.clone(),
+            readers,
+            programs: Vec::new(),
+        })
     }
 
     /// Whether to track the readers of a rendered file. Only an admin can end that, so it is done only for credentials,

@@ -37,7 +37,11 @@ pub(super) fn warnings(call: &Call, id: &SecretId, shared: &[SharedValue], effec
             let is_used = equal_values::as_use(state, shared, state.at_ms()).is_some();
             let effect =
                 if is_used && state.has_working_credential(id, *version) { effect } else { "is not erased there" };
-            format!("the secret {} also has the value of v{version}, which {effect}", state.secret_name(other_secret))
+            let holder = match state.secrets().get(other_secret) {
+                Some(other) => format!("the secret {}", other.name),
+                None => "a reader of a removed secret".to_owned(),
+            };
+            format!("{holder} also has the value of v{version}, which {effect}")
         });
         warnings.collect()
     })
