@@ -339,3 +339,23 @@ fn a_key_waits_for_the_readers_of_a_removed_secret_that_had_it() {
     fs::write(demo.dir.join("go"), "").unwrap();
     await_destroyed(&demo, 2);
 }
+
+#[test]
+fn the_end_of_a_container_client_is_no_proof() {
+    for is_runner in [false, true] {
+        let demo = demo();
+        put_hook(&demo, "docker", "exit 0");
+        let client = demo.dir.join("hooks/docker");
+        let mut run = demo.command(&["run", "--env", "KEY=key", "--", client.to_str().unwrap(), "run", "-d", "app"]);
+        if is_runner {
+            let token = demo.line("operator add ci --role runner --secret key").ok();
+            run.env_remove("WARDROOM_HOST").env("WARDROOM_TOKEN", token.trim());
+        }
+        assert!(run.output().unwrap().status.success());
+        rotate(&demo, "beta").ok();
+        await_finding(&demo, 1, "a container that was started");
+        assert_eq!(retired(&demo), "");
+        demo.line("secret revoke key@1 --yes").ok();
+        assert_eq!(retired(&demo), "key v1 alpha\n");
+    }
+}

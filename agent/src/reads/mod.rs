@@ -57,6 +57,7 @@ pub(crate) use self::processes::boot_id;
 pub use self::processes::process_start_time;
 use self::processes::{ProcFs, ProcessTable};
 pub(crate) use self::survivors::mark_as_program_of;
+pub use self::units::CONTAINER_CLIENTS;
 pub(crate) use self::values_in_use::SavedReads;
 use crate::assignments::AssignedFile;
 use crate::ids::{ReceiptKey, TaskId};

@@ -59,7 +59,7 @@ pub use wardroom_records::plan::{StackWarning, ValueCheck};
 pub use wardroom_records::rotation::RotationMessage;
 pub use wardroom_records::swarm::{LostSwarmNode, StuckRollback};
 pub use wardroom_records::task::TaskActivity;
-pub use wardroom_records::{BOOT_ID_FACT, DEFAULT_RETIRE_AFTER_MS, audit};
+pub use wardroom_records::{BOOT_ID_FACT, DEFAULT_RETIRE_AFTER_MS, LEAVES_CONTAINERS_LABEL, audit};
 pub use wardroom_text::{patterns, plural};
 
 /// The name prefix of a secret that stores the credentials for an external source of values, such as Vault.

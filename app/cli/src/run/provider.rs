@@ -5,10 +5,13 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use wardroom_agent::manager_client::{CallFailure, Obstacle};
+use wardroom_agent::reads::CONTAINER_CLIENTS;
 use wardroom_agent::runner::{Runner, RunnerError};
 use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{CallError, CallKind, Cause, NO_LEADER, RENDERED_FILES_LABEL, RESTARTS_LABEL};
+use wardroom_api::{
+    CallError, CallKind, Cause, LEAVES_CONTAINERS_LABEL, NO_LEADER, RENDERED_FILES_LABEL, RESTARTS_LABEL,
+};
 use wardroom_ca::RunnerToken;
 use wardroom_commands::arguments::{OnChange, RenderedFile, Run, Selection};
 use wardroom_commands::connection::endpoint::EnvLookup;
@@ -157,6 +160,9 @@ async fn request_for_local_worker(
         }
         spec.labels.insert(RENDERED_FILES_LABEL.to_owned(), copies::recorded_paths(&arguments.renders));
     }
+    if leaves_containers(&arguments.command) {
+        spec.labels.insert(LEAVES_CONTAINERS_LABEL.to_owned(), "true".to_owned());
+    }
     if restarts_on_rotation(arguments) {
         spec.labels.insert(RESTARTS_LABEL.to_owned(), "true".to_owned());
     }
@@ -221,6 +227,7 @@ async fn request_for_runner(
         prefix: None,
         rendered_files: copies::recorded_paths(&arguments.renders),
         restarts: restarts_on_rotation(arguments),
+        leaves_containers: leaves_containers(&arguments.command),
     };
     runner.call(&request).await.map_err(call_failure)?;
     Ok(required)
@@ -231,6 +238,19 @@ async fn request_for_runner(
 /// This is `false` for `render`, because its command may only tell a server to reload, and connections survive that.
 fn restarts_on_rotation(arguments: &Run) -> bool {
     arguments.on_change == Some(OnChange::Restart) && arguments.renders.is_empty()
+}
+
+/// Whether the command, or its inline script, has Docker's client create containers that outlive it.
+pub(super) fn leaves_containers(command: &[String]) -> bool {
+    let words = command.iter().flat_map(|argument| argument.split_whitespace());
+    let is_client = |word: &str| word.rsplit('/').next().is_some_and(|name| CONTAINER_CLIENTS.contains(&name));
+    let words: Vec<&str> = words.skip_while(|word| !is_client(word)).collect();
+    let has_any = |wanted: &[&str]| words.iter().any(|word| wanted.contains(word));
+    let is_detached = words.iter().any(|word| match word.strip_prefix("--") {
+        Some(name) => name.starts_with("detach"),
+        None => word.starts_with('-') && word.contains('d'),
+    });
+    has_any(&["create", "deploy", "up", "update"]) || is_detached || (has_any(&["run"]) && !has_any(&["--rm"]))
 }
 
 /// Waits until the runner has written all secret files. Fails after a timeout, or if the cluster stops the runner. On

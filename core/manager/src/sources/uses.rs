@@ -297,7 +297,7 @@ fn use_of_file(state: &State, key: &FileRecordKey, record: &FileRecord, now_ms: 
     if now_ms < proof_due_ms(record) {
         return Some(Use::Rotation);
     }
-    if copy.readers != Readers::Rendered && state.nodes().get(&key.node).is_none_or(Node::has_left) {
+    if copy.readers.are_watched() && state.nodes().get(&key.node).is_none_or(Node::has_left) {
         return Some(Use::LostCopy { location: copy.location() });
     }
     let service = match task.filter(|task| copy.readers == Readers::Task && !task.status.state.is_final()) {

@@ -52,7 +52,7 @@ pub(super) fn apply_receipts(transaction: &mut Transaction<'_>, node: &NodeId, r
     for receipt in receipts {
         let key = receipt_key(node, receipt);
         let Some(copy) = transaction.state.secrets.memory_copies.get(&key) else { continue };
-        if copy.readers == Readers::Rendered {
+        if !copy.readers.are_watched() {
             continue;
         }
         if receipt.is_released {
@@ -95,7 +95,7 @@ pub(super) fn release_ended_tasks(
     }
 }
 
-/// Releases all copies on a node if `new_info` shows that its machine has rebooted.
+/// Releases the copies on a node if `new_info` shows that its machine has rebooted.
 pub(super) fn release_after_reboot(
     transaction: &mut Transaction<'_>,
     node: &NodeId,
@@ -104,7 +104,8 @@ pub(super) fn release_after_reboot(
     if let Some(old) = transaction.state.node_info(node).get(BOOT_ID_FACT)
         && new_info.get(BOOT_ID_FACT).is_some_and(|new| new != old)
     {
-        release_on_node(transaction, node, |_| true);
+        // Docker starts its containers again, with the variables that it has stored.
+        release_on_node(transaction, node, |readers| readers != Readers::Containers);
     }
 }
 

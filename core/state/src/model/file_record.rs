@@ -152,6 +152,15 @@ pub enum Readers {
     Host,
     /// The readers of a file that `wardroom render` has written, which nobody watches.
     Rendered,
+    /// The containers that the program of `wardroom run` has started, possibly on another machine.
+    Containers,
+}
+
+impl Readers {
+    /// Whether a worker can prove that they are done.
+    pub fn are_watched(self) -> bool {
+        matches!(self, Self::Task | Self::Host)
+    }
 }
 
 impl MemoryCopy {
@@ -162,6 +171,7 @@ impl MemoryCopy {
             Readers::Host if self.programs.is_empty() => "an unidentified program".to_owned(),
             Readers::Host => self.programs.join(", "),
             Readers::Rendered => "a reader of a rendered file".to_owned(),
+            Readers::Containers => "a container that was started through `run`".to_owned(),
         };
         format!("{programs} on {}", self.hostname)
     }

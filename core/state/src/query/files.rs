@@ -2,6 +2,8 @@
 
 use std::borrow::Cow;
 
+use wardroom_records::LEAVES_CONTAINERS_LABEL;
+
 use crate::encoding::Feature;
 use crate::model::file_record::{FileRecord, FileRecordKey, MemoryCopy, Readers, Reading};
 use crate::model::ids::SecretId;
@@ -36,8 +38,11 @@ impl State {
         let hostname = self.nodes().get(&key.node)?.hostname.clone();
         let readers = match self.services().get(&task.service) {
             Some(service) if service.spec.one_off => {
-                let renders = service.spec.labels.contains_key(RENDERED_FILES_LABEL);
-                if renders && self.needs_rendered_copy(key, &hostname) { Readers::Rendered } else { Readers::Task }
+                [(RENDERED_FILES_LABEL, Readers::Rendered), (LEAVES_CONTAINERS_LABEL, Readers::Containers)]
+                    .into_iter()
+                    .find_map(|(label, readers)| service.spec.labels.contains_key(label).then_some(readers))
+                    .filter(|readers| self.needs_unwatched_copy(key, *readers, &hostname))
+                    .unwrap_or(Readers::Task)
             }
             Some(service)
                 if service.run_spec_of(task.generation).is_some_and(|run| run.executor == Executor::Files) =>
@@ -62,13 +67,13 @@ impl State {
         })
     }
 
-    /// Whether to track the readers of a rendered file. Only an admin can end that, so it is done only for credentials,
+    /// Whether to track readers that nobody watches. Only an admin can end that, so it is done only for credentials,
     /// and once for each version and machine.
-    fn needs_rendered_copy(&self, key: &FileRecordKey, hostname: &str) -> bool {
+    fn needs_unwatched_copy(&self, key: &FileRecordKey, readers: Readers, hostname: &str) -> bool {
         let records = self.file_records_of_version(&key.secret, key.version);
         let mut copies = records.filter_map(|(other, _)| self.secrets.memory_copies.get(other));
         self.has_working_credential(&key.secret, key.version)
-            && !copies.any(|copy| copy.readers == Readers::Rendered && copy.hostname == hostname)
+            && !copies.any(|copy| copy.readers == readers && copy.hostname == hostname)
     }
 
     /// Whether a worker still has to confirm the erasure of a file with this version.

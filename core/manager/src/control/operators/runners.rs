@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use wardroom_api::{RESTARTS_LABEL, v1};
+use wardroom_api::{LEAVES_CONTAINERS_LABEL, RESTARTS_LABEL, v1};
 use wardroom_ca::JoinToken;
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
@@ -267,6 +267,9 @@ fn runner_service_spec(node: &NodeId, request: v1::LendSecretsRequest) -> v1::Se
     let mut labels = BTreeMap::from([("wardroom.run".to_owned(), program)]);
     if !request.rendered_files.is_empty() {
         labels.insert(RENDERED_FILES_LABEL.to_owned(), request.rendered_files);
+    }
+    if request.leaves_containers {
+        labels.insert(LEAVES_CONTAINERS_LABEL.to_owned(), "true".to_owned());
     }
     if request.restarts {
         labels.insert(RESTARTS_LABEL.to_owned(), "true".to_owned());
