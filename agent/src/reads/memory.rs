@@ -7,7 +7,7 @@
 //! # Assumptions
 //!
 //! - A program passes a value only to processes of its own task, unit or container.
-//! - If a file has had readers, then only they and new processes read it while the worker is down.
+//! - If a file has had readers, then only they and new processes read it during a restart of the worker.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::io::Write;
@@ -36,6 +36,8 @@ const PROOFS_KEPT: usize = 256;
 /// How many files are tracked for one path. The oldest of any more stays without a proof.
 const FILES_PER_PATH_MAX: usize = 100;
 const NAMED_PROGRAMS_MAX: usize = 5;
+/// A longer time without a watch is no mere restart of the worker, and anything may have read its files.
+const RESTART_MAX: Ticks = 3_000;
 
 pub(crate) type MemoryCallback = Arc<dyn Fn(MemoryReceipt) + Send + Sync>;
 
@@ -238,7 +240,8 @@ impl Memory {
         let Saved { entries, at, .. } = &self.previous_run;
         // Until a file has been read, any program may be the one that it is for.
         let are_readers_known = entries.iter().any(|saved| saved.key == entry.key && saved.was_read);
-        if entry.widest_scope() != Scope::Machine || !are_readers_known {
+        let is_restart = ProcFs::default().now() <= at + RESTART_MAX;
+        if entry.widest_scope() != Scope::Machine || !are_readers_known || !is_restart {
             return vec![entry.widest_scope().into()];
         }
         let known = entries.iter().filter(|saved| saved.place() == entry.place()).flat_map(|saved| &saved.holders);

@@ -357,3 +357,22 @@ fn holders_after_restart(worker: &Reads, path: Option<PathBuf>) -> Vec<String> {
     Memory::load(path, Arc::new(move |receipt| _ = sender.send(receipt)));
     receipts.try_recv().unwrap().programs
 }
+
+#[test]
+fn known_readers_are_no_proof_after_a_long_time_without_a_watch() {
+    let home = tempfile::tempdir().unwrap();
+    let path = home.path().join("readers.json");
+    let watching = Watching::by(|callback, _| inotify(callback, Memory::load(Some(path.clone()), Arc::new(drop))));
+    holders_after_restart(&watching.reads.worker_reads, Some(path.clone()));
+    let mut saved: serde_json::Value = serde_json::from_slice(&std::fs::read(&path).unwrap()).unwrap();
+    let entry = &mut saved["entries"][0];
+    (entry["was_read"], entry["is_erased"], entry["holders"]) = (true.into(), false.into(), serde_json::json!([]));
+    for (at, is_unknown) in [(u64::MAX / 2, false), (0, true)] {
+        saved["at"] = at.into();
+        std::fs::write(&path, saved.to_string()).unwrap();
+        assert_eq!(
+            holders_after_restart(&Reads::Disabled, Some(path.clone())) == ["an unidentified program"],
+            is_unknown
+        );
+    }
+}
