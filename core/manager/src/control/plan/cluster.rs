@@ -121,6 +121,7 @@ fn add_restore_confirmation(plan: &mut Plan, state: &State) {
     }
     if !state.retire_hooks().is_empty() {
         plan.add_check(CheckLevel::Warn, "a key that was rotated after the backup is revoked by now; rotate it first");
+        plan.add_check(CheckLevel::Warn, "keys from after the backup are unknown here; revoke them at their provider");
     }
     if state.monitoring().receivers.values().any(|receiver| state.is_receiver_suspended(receiver)) {
         plan.add_step(PlanAction::Swap, "alert receivers", "receive alerts and heartbeats from this cluster");
