@@ -200,7 +200,7 @@ fn check_may_issue(
 fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i64) -> Result<(), Failure> {
     for version in secret.versions.values().rev().filter(|version| Some(version.number) != secret.current) {
         let may_have_users = match state.credential_of(&secret.id, version.number, Kind::Account) {
-            Some(account) => uses::must_wait_for_users(account) && !is_current_account(state, &secret.id, account),
+            Some(account) => account.must_keep_working() && !is_current_account(state, &secret.id, account),
             // This version is not tracked as an account, so it is unknown whether it still works. Assume that it does
             // if it still has its value, or if the cluster's format is too old to track accounts.
             None => version.encrypted.is_some() || !identities::supports_credential_records(state),

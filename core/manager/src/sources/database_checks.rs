@@ -17,7 +17,7 @@ use crate::context::Context;
 use crate::hooks::SourceOperation;
 use crate::replica::next_change;
 use crate::sources::requests::{SourcePath, source_name};
-use crate::sources::{identities, uses, withdrawals};
+use crate::sources::{identities, withdrawals};
 use crate::wire;
 use crate::wire::error::Failure;
 use crate::worklist::{earliest, time_until};
@@ -180,7 +180,7 @@ fn valid_passwords(state: &State, id: &SecretId, now_ms: i64) -> Vec<Version> {
 fn must_work(state: &State, id: &SecretId, version: u32) -> bool {
     state
         .credential_of(id, version, Kind::Account)
-        .is_some_and(|account| account.stage == Stage::InUse && uses::must_wait_for_users(account))
+        .is_some_and(|account| account.stage == Stage::InUse && account.must_keep_working())
 }
 
 /// Whether wardroom has disabled the account, and no secret has been given it since.

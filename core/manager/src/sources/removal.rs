@@ -15,7 +15,7 @@ pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failur
     let name = context.replica.read(|state| state.secret_name(id).to_owned());
     let credentials: Vec<CredentialKey> = context.replica.read(|state| {
         let was_delivered = state.file_records_of_secret(id).next().is_some();
-        let working = state.credentials().filter(|(_, credential)| uses::must_wait_for_users(credential));
+        let working = state.credentials().filter(|(_, credential)| credential.must_keep_working());
         let keys = working.map(|(key, _)| key);
         keys.filter(|key| if key.secret == *id { key.kind == Kind::Account } else { was_delivered }).cloned().collect()
     });

@@ -42,7 +42,7 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
     };
 
     let mut uses = BTreeSet::new();
-    if must_wait_for_users(credential) {
+    if credential.must_keep_working() {
         // Finding equal values needs the plaintext, so `withdrawals` does it. Here they only have to stay in use.
         uses.extend(credential.uses.iter().filter(|reason| is_used_in_other_secret(state, reason, now_ms)).cloned());
         if lacks_successor(state, secret, key) {
@@ -55,7 +55,7 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
     // Collect the uses of the versions that have the same key or account, including the version of `key` itself. Skip
     // those that have stopped working, were revoked, or are already being withdrawn.
     for (other_key, other) in state.credentials_of(&key.secret) {
-        if must_wait_for_users(other) && other.identity.overlaps(&credential.identity) {
+        if other.must_keep_working() && other.identity.overlaps(&credential.identity) {
             uses.extend(uses_of_version(state, secret, other_key.version, key.kind, now_ms));
         }
     }
@@ -78,7 +78,7 @@ pub(super) fn is_used_in_other_secret(state: &State, reason: &Use, now_ms: i64) 
     let Some(other) = state.secrets().get(id) else { return false };
     let key = CredentialKey { secret: id.clone(), version: *version, kind: Kind::Key };
 
-    let waits_there = state.credential(&key).is_some_and(must_wait_for_users)
+    let waits_there = state.credential(&key).is_some_and(Credential::must_keep_working)
         && (lacks_successor(state, other, &key) || valid_until_ms(state, other, &key, now_ms) > Some(now_ms));
     waits_there
         || uses_of_version(state, other, *version, Kind::Key, now_ms)
@@ -133,14 +133,6 @@ fn valid_until_ms(state: &State, secret: &Secret, key: &CredentialKey, now_ms: i
     if is_needed || is_refused { None } else { earliest(Some(until_ms), rotation_time_ms(state, secret, now_ms)) }
 }
 
-/// Whether withdrawing this credential has to wait until no program uses it.
-///
-/// There is no need to wait if it has already stopped working, if an operator has revoked it, or if its withdrawal has
-/// already started.
-pub(super) fn must_wait_for_users(credential: &Credential) -> bool {
-    credential.works() && !credential.is_revoked && !credential.is_running
-}
-
 /// Of the things that still use an old database account or key, selects those that are recorded and shown to operators.
 /// Uses that end by themselves within seconds come last.
 fn most_important_uses(uses: BTreeSet<Use>) -> Vec<Use> {
@@ -191,7 +183,7 @@ pub(crate) fn uses_of_version(state: &State, secret: &Secret, version: u32, kind
     // A backup knows nothing of the deliveries that came after it.
     let is_restored =
         secret.versions.get(&version).is_some_and(|stored| stored.created_at_ms < state.restore_confirmed_at_ms());
-    if is_restored && state.credential_of(&secret.id, version, kind).is_some_and(must_wait_for_users) {
+    if is_restored && state.credential_of(&secret.id, version, kind).is_some_and(Credential::must_keep_working) {
         uses.insert(Use::InMemory { location: "a program from before the restore".to_owned(), service: None });
     }
 

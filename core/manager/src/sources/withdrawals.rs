@@ -104,7 +104,7 @@ pub(super) async fn record(context: &Context, change: CredentialChange) -> bool 
 /// value in between. Returns `false` if the start or the result could not be committed. A failed attempt whose result
 /// was committed gives `true`.
 pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
-    if context.replica.read(|state| state.credential(key).is_some_and(uses::must_wait_for_users)) {
+    if context.replica.read(|state| state.credential(key).is_some_and(Credential::must_keep_working)) {
         let values = equal_values::find(context, &key.secret, key.version);
         let uses: Vec<Use> = context.replica.read(|state| {
             let uses =

@@ -24,6 +24,11 @@ pub(crate) fn credential_to_proto(state: &State, key: &CredentialKey, credential
     });
     let name = &credential.secret_name;
     let AccountNotes { server, unreached, .. } = state.account_notes(key).cloned().unwrap_or_default();
+    // A revoked credential waits only for the users of another version with the same key or account.
+    let twin = credential.is_revoked.then(|| state.credentials_of(&key.secret)).and_then(|mut all| {
+        all.find(|(_, other)| other.must_keep_working() && other.identity.overlaps(&credential.identity))
+    });
+    let used_version = twin.map_or(key.version, |(key, _)| key.version);
     v1::Credential {
         secret_id: key.secret.to_string(),
         secret_name: name.clone(),
@@ -33,7 +38,7 @@ pub(crate) fn credential_to_proto(state: &State, key: &CredentialKey, credential
         stage: proto_stage.into(),
         since_ms: credential.since_ms,
         revoked: credential.is_revoked,
-        uses: credential.uses.iter().map(|reason| describe_use(reason, name, key.version, key.kind)).collect(),
+        uses: credential.uses.iter().map(|reason| describe_use(reason, name, used_version, key.kind)).collect(),
         failure,
         value_kept: credential.retained_value.is_some(),
         server,

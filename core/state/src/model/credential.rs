@@ -314,7 +314,7 @@ impl Credential {
     /// Whether the credential works, and is neither revoked nor being withdrawn.
     ///
     /// Only such a credential may belong to the current version, and it must not be withdrawn while something uses it.
-    pub(crate) fn must_keep_working(&self) -> bool {
+    pub fn must_keep_working(&self) -> bool {
         self.works() && !self.is_revoked && !self.is_running
     }
 
