@@ -359,3 +359,30 @@ fn the_end_of_a_container_client_is_no_proof() {
         assert_eq!(retired(&demo), "key v1 alpha\n");
     }
 }
+
+#[test]
+fn a_key_from_before_the_hook_is_not_called_retired() {
+    let demo = demo();
+    demo.feed(&["secret", "create", "late", "-"], b"one").ok();
+    demo.feed(&["secret", "rotate", "late", "-", "--yes"], b"two").ok();
+    demo.line("secret update --retire-hook drop late").ok();
+    let revoked = demo.line("secret revoke late --yes");
+    assert!(revoked.code == 0 && revoked.err.contains("v1 may still work"), "{}", revoked.err);
+    let is_closed = |name| demo.line(&format!("secret exposure {name} --format json")).json()["closed"] == true;
+    assert!(!is_closed("late") && is_closed("late@2"));
+}
+
+#[test]
+fn a_revoked_key_names_the_other_version_that_it_waits_for() {
+    let demo = demo();
+    let daemon = format!("setsid -f timeout 99 sh -c '{}' >/dev/null 2>&1", pause(&demo));
+    demo.run(&["run", "--env", "KEY=key", "--", "sh", "-c", &daemon]).ok();
+    for value in ["beta", "alpha", "gamma"] {
+        rotate(&demo, value).ok();
+    }
+    await_finding(&demo, 3, "(timeout)");
+    demo.line("secret revoke key@3 --yes").refused(124, &["secret revoke key@1"]);
+    demo.line("secret revoke key@1 --yes").ok();
+    assert!(retired(&demo).contains("alpha"));
+    fs::write(demo.dir.join("go"), "").unwrap();
+}

@@ -7,7 +7,7 @@
 use wardroom_api::v1::{Credential, CredentialStage, CredentialUseEnd, Secret};
 use wardroom_api::{ClusterView, DEFAULT_RETIRE_AFTER_MS, VersionScope};
 
-use crate::legacy;
+use crate::{legacy, secrets};
 
 /// The database accounts and keys that wardroom manages for the secret, oldest first.
 pub fn of_secret(secret: &Secret) -> Vec<Credential> {
@@ -153,4 +153,22 @@ pub fn retire_after_ms(secret: &Secret) -> u64 {
 pub fn remaining_access<'a>(secret: &'a Secret, account: &'a Credential) -> impl Iterator<Item = &'a String> {
     let role_login = secret.database_check.iter().map(|check| &check.role_login).filter(|text| !text.is_empty());
     account.unreached.iter().chain(role_login)
+}
+
+/// Says which of the selected versions wardroom does not withdraw, although it does so for others of the secret.
+pub fn unmanaged_warning(secret: &Secret, is_selected: impl Fn(u32) -> bool) -> Option<String> {
+    let managed: Vec<u32> = of_secret(secret).iter().map(|credential| credential.version).collect();
+    let unmanaged: Vec<u32> = secret
+        .versions
+        .iter()
+        .filter(|version| is_selected(version.number))
+        .filter(|version| !secret.versions_with_value_of(version).any(|same| managed.contains(&same.number)))
+        .map(|version| version.number)
+        .collect();
+    (!managed.is_empty() && !unmanaged.is_empty()).then(|| {
+        format!(
+            "{} may still work, because no hook or source covers it; withdraw it yourself",
+            secrets::version_names(unmanaged)
+        )
+    })
 }

@@ -131,9 +131,9 @@ pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, se
     }
 }
 
-/// Warns about access to a database that wardroom has not ended.
+/// Warns about access to a database or provider that wardroom has not ended.
 fn warn_about_accounts(verdict: &mut Verdict, secret: &Secret, version: VersionScope) {
-    let mut warnings = BTreeSet::new();
+    let mut warnings = BTreeSet::from_iter(credentials::unmanaged_warning(secret, |number| version.includes(number)));
     for account in
         secret.credentials.iter().filter(|account| version.includes(account.version) && !credentials::is_key(account))
     {

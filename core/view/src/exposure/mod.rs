@@ -243,7 +243,8 @@ impl Exposure {
         if let Some(restore) = restores.find(|record| record.at_ms >= self.created_at_ms) {
             sentences.push(format!(
                 "The cluster was restored on {}. The backup or disk it was restored from may contain the value. \
-                 Events between the time of that copy and the restore are missing.",
+                 Events between the time of that copy and the restore are missing, and so are values from that time, \
+                 which may still work.",
                 time::day_and_minute(restore.at_ms)
             ));
         }

@@ -352,7 +352,7 @@ fn describe_old_value(
             .rfind(|old| credentials::still_works(old) && !credentials::is_reused_by_current_version(old));
         let previous = previous
             .filter(|_| rotated.restored_version.is_none())
-            .map(|old| format!("; v{} stops working now", old.version));
+            .map(|old| format!("; v{} stops working now, and its open sessions are ended", old.version));
         return format!(
             "is destroyed, its account disabled and its sessions ended, {when}{}",
             previous.unwrap_or_default()

@@ -85,7 +85,7 @@ pub(super) fn add_revocation_steps(plan: &mut Plan, state: &State, secret: &Secr
         .collect();
     for (key, credential) in &open_credentials {
         for reason in &credential.uses {
-            if let Use::InMemory { location, .. } = reason {
+            if let Use::InMemory { location, .. } | Use::RemovedSecret { location, .. } = reason {
                 plan.add_check(
                     CheckLevel::Warn,
                     format!("v{} stops working, although {location} may still use it", key.version),
