@@ -38,5 +38,25 @@ pub(crate) fn a_key_is_retired_once_all_its_units_have_restarted(m1: &Machine) {
     // Docker's client may have passed the third key to a container.
     m1.ok("systemctl stop client; printf KEY=4 | wardroom secret rotate key - --yes");
     m1.wait_until("wardroom status --all | grep 'an unidentified program on m1 may still use it'");
-    m1.ok("wardroom secret revoke key --yes; wardroom secret rm key; rm -r /var/lib/wardroom/hooks");
+    m1.ok("wardroom secret revoke key --yes; wardroom secret rm key");
+    a_container_has_the_key_of_its_deploy_script_until_it_is_removed(m1);
+    m1.ok("rm -r /var/lib/wardroom/hooks");
+}
+
+fn a_container_has_the_key_of_its_deploy_script_until_it_is_removed(m1: &Machine) {
+    m1.ok("printf first-key | wardroom secret create --retire-hook drop --retire-after 0 key -");
+    m1.ok("echo 'KEY={{ secret \"key\" }}' | wardroom secret create --template-driver golang variables -");
+    m1.ok("wardroom service create --name mail --executor files --secret key --secret variables --update-monitor 1s \
+           --constraint node.hostname==m1");
+    m1.write(
+        "/usr/local/bin/deploy",
+        &format!("set -a; . {FILES}/variables; docker create --name deployed -e KEY shop; exit\n"),
+    );
+    m1.ok("systemd-run --wait sh /usr/local/bin/deploy; printf second-key | wardroom secret rotate key - --yes");
+    m1.wait_until("wardroom status --all | grep 'until it is recreated'");
+    let is_retired = "test -e /var/lib/wardroom/hooks/first-key.retired";
+    assert_ne!(m1.run(is_retired).code, 0);
+    m1.ok("docker rm deployed");
+    m1.wait_until(is_retired);
+    m1.ok("wardroom service rm mail; wardroom secret revoke key --yes; wardroom secret rm key variables");
 }

@@ -12,9 +12,10 @@ use rustix::io::Errno;
 use tokio::time::Instant;
 use wardroom_api::v1::MemoryReceipt;
 
+use super::entry::{Audience, MemoryCallback};
 use super::holders::Sighting;
 use super::kernel_events::{Events, QueueState, inode_id, raise_thread_priority};
-use super::memory::{Audience, Memory, MemoryCallback, Message, Watch};
+use super::memory::{Memory, Message, Watch};
 use super::processes::{ExitWatcher, ProcFs, Process, ProcessTable};
 use super::start_scripts::StartScripts;
 use super::values_in_use::SavedReads;

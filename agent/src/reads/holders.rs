@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
+use std::path::PathBuf;
 
 use rustix::fs::{major, minor};
 use serde::{Deserialize, Serialize};
@@ -27,6 +28,8 @@ pub(super) enum Scope {
     /// A process that is only suspected of having the value.
     Process(Process),
     Unit(Unit),
+    /// The container with this directory, which gets the value from Docker at each start.
+    ContainerSettings(PathBuf),
     /// Anything on this machine, until it reboots.
     Machine,
 }
@@ -80,6 +83,7 @@ impl Holder {
             }
             (None, _, Scope::Process(process)) => !process.is_running(),
             (None, _, Scope::Unit(unit)) => unit.has_ended(),
+            (None, _, Scope::ContainerSettings(directory)) => directory.try_exists().is_ok_and(|exists| !exists),
             (Some(_), None, _) | (None, _, Scope::Task(_) | Scope::Program(..) | Scope::Machine) => false,
         }
     }
@@ -89,7 +93,7 @@ impl Holder {
         let is_in_scope = |pid| match &self.scope {
             Scope::Task(task) | Scope::Program(_, task) => descends_from_task(pid, task),
             Scope::Unit(unit) => Unit::of_process(pid).as_ref() == Some(unit),
-            Scope::Process(_) | Scope::Machine => false,
+            Scope::Process(_) | Scope::ContainerSettings(_) | Scope::Machine => false,
         };
         is_in_scope(pid)
             && all.get(&pid).is_some_and(|stat| !is_in_scope(stat.parent))
@@ -99,15 +103,23 @@ impl Holder {
     /// Whether the end of a process or a unit can release this holder, or change its name.
     pub(super) fn needs_polling(&self) -> bool {
         match self.scope {
-            Scope::Program(..) | Scope::Process(_) | Scope::Unit(_) => true,
+            Scope::Program(..) | Scope::Process(_) | Scope::Unit(_) | Scope::ContainerSettings(_) => true,
             Scope::Task(_) => self.reread_at.is_some(),
             Scope::Machine => self.reader.is_some(),
         }
     }
 
+    pub(super) fn outlives_boot(&self) -> bool {
+        matches!(self.scope, Scope::ContainerSettings(_))
+    }
+
     pub(super) fn name(&self) -> String {
         match (&self.scope, self.reader) {
             (Scope::Unit(unit), _) => unit.name(),
+            (Scope::ContainerSettings(directory), _) => {
+                let id = directory.file_name().unwrap_or_default().to_string_lossy();
+                format!("container {id:.12} (until it is recreated)")
+            }
             (_, Some(process)) | (&Scope::Process(process) | &Scope::Program(process, _), None) => {
                 format!("process {} ({})", process.pid, process.command())
             }

@@ -6,7 +6,7 @@
 //!
 //! # Assumptions
 //!
-//! - A program passes a value only to processes of its own task, unit or container.
+//! - A program passes a value only to processes of its own task, unit or container, or to this machine's Docker.
 //! - If a file has had readers, then only they and new processes read it during a restart of the worker.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
@@ -22,8 +22,10 @@ use tokio::sync::oneshot;
 use wardroom_api::v1::MemoryReceipt;
 
 use super::Opener;
+use super::container_settings::ContainerSearch;
+use super::entry::{Audience, Entry, MemoryCallback, Place};
 use super::holders::{Holder, Scope, Sighting, started_since};
-use super::processes::{ProcFs, Process, ProcessTable, Ticks, boot_id};
+use super::processes::{ProcFs, ProcessTable, Ticks, boot_id};
 use super::survivors::oldest_survivor;
 use super::watched_files::FileId;
 use crate::ids::ReceiptKey;
@@ -35,32 +37,8 @@ const POLL_MAX: Duration = Duration::from_secs(2);
 const PROOFS_KEPT: usize = 256;
 /// How many files are tracked for one path. The oldest of any more stays without a proof.
 const FILES_PER_PATH_MAX: usize = 100;
-const NAMED_PROGRAMS_MAX: usize = 5;
 /// A longer time without a watch is no mere restart of the worker, and anything may have read its files.
 const RESTART_MAX: Ticks = 3_000;
-
-pub(crate) type MemoryCallback = Arc<dyn Fn(MemoryReceipt) + Send + Sync>;
-
-/// Who reads the files of a task.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Audience {
-    #[default]
-    Task,
-    /// Like [`Self::Task`], but its processes, which have started since this time, can leave it.
-    Processes(u64),
-    /// A program that outlives its task, by process id and start time: `wardroom run`, or a daemon that a task left.
-    Run(u32, u64),
-    Host {
-        service: String,
-        restarts_units: bool,
-    },
-}
-
-impl Audience {
-    pub(super) fn outlives_task(&self) -> bool {
-        matches!(self, Self::Run(..) | Self::Host { .. })
-    }
-}
 
 /// Since when the reads of a file are seen.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -78,6 +56,7 @@ pub(super) enum Message {
         at: Ticks,
         order: Instant,
     },
+    Value(ReceiptKey, ContainerSearch),
     Opened(FileId, Opener, Sighting),
     Erased(ReceiptKey, Instant),
     /// `wardroom run` has restarted the program of this task with the newest files.
@@ -88,87 +67,6 @@ pub(super) enum Message {
     LostEvents,
     /// The worker is stopping. The sender is dropped once everything is reported and saved.
     Flush(oneshot::Sender<()>),
-}
-
-#[derive(Clone, Serialize, Deserialize)]
-struct Entry {
-    key: ReceiptKey,
-    audience: Audience,
-    written_at: Ticks,
-    holders: BTreeSet<Holder>,
-    /// Whether any program was seen reading this file, or one that it has replaced.
-    was_read: bool,
-    is_erased: bool,
-    /// When this run of the worker last wrote the file. The news of an earlier erasure may arrive after that.
-    #[serde(skip)]
-    order: Option<Instant>,
-    #[serde(skip)]
-    reported: Option<MemoryReceipt>,
-}
-
-/// Where programs find a file and its successors: a service or a task, and a target.
-type Place = (String, String);
-
-impl Entry {
-    fn place(&self) -> Place {
-        let owner = if let Audience::Host { service, .. } = &self.audience { service } else { &self.key.task };
-        (owner.clone(), self.key.target.clone())
-    }
-
-    /// Who may have the value after a read by an unknown process.
-    fn widest_scope(&self) -> Scope {
-        match self.audience {
-            Audience::Task | Audience::Processes(_) => Scope::Task(self.key.task.clone()),
-            Audience::Run(pid, started) => Scope::Program(Process { pid, started }, self.key.task.clone()),
-            Audience::Host { .. } => Scope::Machine,
-        }
-    }
-
-    fn holders_after_read(&self, file: FileId, opener: Opener, sighting: &Sighting, processes: &ProcFs) -> Vec<Holder> {
-        match (&self.audience, opener) {
-            (Audience::Host { service, .. }, _) => sighting.holders_on_host(file, service, self.written_at),
-            // A health check or an `exec` passes nothing to the task's program, but may itself run for long.
-            (_, Opener::Other) => {
-                let in_task = sighting.process.filter(|process| processes.sees_files_of(process.pid, &self.key.task));
-                in_task.map(|process| Scope::Process(process).into()).into_iter().collect()
-            }
-            _ => vec![Holder { scope: self.widest_scope(), reader: sighting.process, reread_at: None }],
-        }
-    }
-
-    /// Makes a process that has outlived the task, and its descendants, the only holders.
-    fn follow(&mut self, survivor: Process) {
-        self.audience = Audience::Run(survivor.pid, survivor.started);
-        self.holders = [self.widest_scope().into()].into();
-    }
-
-    fn drop_released_holders(&mut self, processes: &ProcFs) {
-        self.holders =
-            std::mem::take(&mut self.holders).into_iter().filter_map(Holder::without_exited_processes).collect();
-        self.holders.retain(|holder| !holder.is_released(self.written_at, processes));
-    }
-
-    fn is_released(&self) -> bool {
-        self.is_erased && self.holders.is_empty()
-    }
-
-    /// Tells the managers about a change. They assume by themselves that a task has the values of its files.
-    fn report(&mut self, callback: &MemoryCallback) {
-        let outlives_task = self.audience.outlives_task();
-        let names: BTreeSet<String> =
-            self.holders.iter().filter(|_| self.is_erased && outlives_task).map(Holder::name).collect();
-        let mut programs = Vec::from_iter(names);
-        if programs.len() > NAMED_PROGRAMS_MAX {
-            let others = programs.split_off(NAMED_PROGRAMS_MAX - 1).len();
-            programs.push(format!("and {others} more"));
-        }
-        let receipt =
-            MemoryReceipt { released: self.is_released(), outlives_task, programs, ..self.key.memory_receipt() };
-        if (outlives_task || self.is_erased) && self.reported.as_ref() != Some(&receipt) {
-            self.reported = Some(receipt.clone());
-            callback(receipt);
-        }
-    }
 }
 
 /// What the next run of the worker needs. It contains no secret value.
@@ -200,7 +98,14 @@ impl Memory {
     /// Continues from what an earlier run has saved at `path`. The files count as erased until they are adopted.
     pub(super) fn load(path: Option<PathBuf>, callback: MemoryCallback) -> Self {
         let saved = path.as_ref().and_then(|path| serde_json::from_slice::<Saved>(&std::fs::read(path).ok()?).ok());
-        let previous_run = saved.filter(|saved| saved.boot_id == boot_id()).unwrap_or_default();
+        let mut previous_run = saved.unwrap_or_default();
+        if previous_run.boot_id != boot_id() {
+            previous_run.entries.retain_mut(|entry| {
+                entry.is_erased = true;
+                entry.holders.retain(Holder::outlives_boot);
+                !entry.holders.is_empty()
+            });
+        }
         for key in &previous_run.proofs {
             callback(MemoryReceipt { released: true, ..key.memory_receipt() });
         }
@@ -245,7 +150,7 @@ impl Memory {
             return vec![entry.widest_scope().into()];
         }
         let known = entries.iter().filter(|saved| saved.place() == entry.place()).flat_map(|saved| &saved.holders);
-        let known = known.filter(|holder| **holder != Scope::Machine.into());
+        let known = known.filter(|holder| **holder != Scope::Machine.into() && !holder.outlives_boot());
         known.map(|holder| Holder { reread_at: None, ..holder.clone() }).chain(started_since(*at)).collect()
     }
 
@@ -285,6 +190,7 @@ impl Memory {
                         is_erased: false,
                         order: Some(order),
                         reported: None,
+                        search: None,
                     };
                     match watch {
                         Watch::FromTheStart(_) => {}
@@ -298,11 +204,17 @@ impl Memory {
                     self.files.insert(id, keys);
                 }
             }
+            Message::Value(key, search) => {
+                if let Some(entry) = self.entry_mut(&key) {
+                    entry.search = Some(search);
+                }
+            }
             Message::Opened(file, opener, sighting) => self.record_read(file, opener, &sighting),
             Message::Erased(key, order) => {
                 let callback = Arc::clone(&self.callback);
                 self.edit(&key, |entry| {
                     entry.is_erased |= entry.order <= Some(order);
+                    entry.add_containers();
                     entry.drop_released_holders(&ProcFs::default());
                     entry.report(&callback);
                 });
@@ -333,6 +245,7 @@ impl Memory {
                 self.save();
             }
             Message::Flush(_done) => {
+                self.entries.values_mut().flatten().for_each(Entry::add_containers);
                 // The time of the save tells the next run since when nobody has watched.
                 self.is_saved &= self.entries.values().flatten().all(|entry| entry.audience == Audience::Task);
                 self.check();
@@ -370,7 +283,7 @@ impl Memory {
         let entries = self.entries.entry(place.clone()).or_default();
         if let Some(position) = entries.iter().position(|earlier| earlier.key == entry.key) {
             let earlier = entries.remove(position);
-            entry.written_at = earlier.written_at;
+            entry.written_at = earlier.written_at.min(entry.written_at);
             entry.holders.extend(earlier.holders);
             entry.was_read |= earlier.was_read;
         }
@@ -382,13 +295,16 @@ impl Memory {
         self.to_check.insert(place);
     }
 
+    fn entry_mut(&mut self, key: &ReceiptKey) -> Option<&mut Entry> {
+        self.entries.get_mut(self.places.get(key)?)?.iter_mut().find(|entry| entry.key == *key)
+    }
+
     fn edit(&mut self, key: &ReceiptKey, change: impl FnOnce(&mut Entry)) {
-        let Some(place) = self.places.get(key) else { return };
-        if let Some(entry) = self.entries.get_mut(place).into_iter().flatten().find(|entry| entry.key == *key) {
-            change(entry);
-            self.is_saved &= entry.audience == Audience::Task;
-            self.to_check.insert(place.clone());
-        }
+        let Some(entry) = self.entry_mut(key) else { return };
+        change(entry);
+        let place = entry.place();
+        self.is_saved &= entry.audience == Audience::Task;
+        self.to_check.insert(place);
     }
 
     fn remove_where(&mut self, place: &Place, is_obsolete: impl Fn(&Entry) -> bool) {
@@ -461,7 +377,7 @@ impl Memory {
             self.entries.values().flatten().filter(|entry| entry.audience != Audience::Task).cloned().collect();
         let saved = Saved { boot_id: boot_id(), at: ProcFs::default().now(), entries, proofs: self.proofs.clone() };
         let json = serde_json::to_vec(&saved).unwrap_or_default();
-        // It is of no use after a reboot, so it need not be synced. A torn file is ignored.
+        // Losing it only means that no proof is sent, so it need not be synced. A torn file is ignored.
         let file = std::fs::File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
         if let Err(error) = file.and_then(|mut file| file.write_all(&json)) {
             tracing::warn!(%error, "after a restart, this worker will not know who has read its files");

@@ -24,6 +24,8 @@
 //!
 //! These readings decide about restarts. That an old value is unused needs a proof, which `memory` gives.
 
+mod container_settings;
+mod entry;
 mod event_thread;
 mod holders;
 mod kernel_events;
@@ -39,6 +41,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
+use std::time::SystemTime;
 
 use parking_lot::Mutex;
 use rustix::fd::BorrowedFd;
@@ -49,10 +52,12 @@ use tokio::time::Instant;
 use wardroom_api::v1::Executor as ExecutorKind;
 use wardroom_api::v1::MemoryReceipt;
 
+use self::container_settings::ContainerSearch;
+pub use self::entry::Audience;
+use self::entry::MemoryCallback;
 use self::event_thread::EventThread;
 use self::kernel_events::Events;
-pub use self::memory::Audience;
-use self::memory::{Memory, MemoryCallback, Message};
+use self::memory::{Memory, Message};
 pub(crate) use self::processes::boot_id;
 pub use self::processes::process_start_time;
 use self::processes::{ProcFs, ProcessTable};
@@ -61,6 +66,7 @@ pub use self::units::CONTAINER_CLIENTS;
 pub(crate) use self::values_in_use::SavedReads;
 use crate::assignments::AssignedFile;
 use crate::ids::{ReceiptKey, TaskId};
+use crate::values::Values;
 
 /// Whether a task's program has read a given secret file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -137,6 +143,8 @@ pub struct TaskReads {
     worker_reads: Arc<Reads>,
     task: String,
     readers: Arc<Readers>,
+    /// A `run` answers only for newer containers, or one container would keep the records of all later runs.
+    run_began_at: Option<SystemTime>,
 }
 
 impl TaskReads {
@@ -148,8 +156,9 @@ impl TaskReads {
             }
             (.., audience) => audience,
         };
+        let run_began_at = matches!(audience, Audience::Run(..)).then(SystemTime::now);
         let readers = Arc::new(Readers { executor, audience, ..Readers::default() });
-        Self { worker_reads: Arc::clone(worker_reads), task: task.to_string(), readers }
+        Self { worker_reads: Arc::clone(worker_reads), task: task.to_string(), readers, run_began_at }
     }
 
     /// Starts watching a newly written file for reads, before the task can see it.
@@ -168,6 +177,18 @@ impl TaskReads {
         handle: Option<BorrowedFd<'_>>,
     ) {
         self.watch(file, inputs, handle, Reading::Unknown);
+    }
+
+    /// Prepares to search containers for the values of watched files. Those of adopted files arrive only later.
+    pub(crate) fn note_values(&self, files: &[AssignedFile], values: &Values) {
+        let Some(thread) = self.event_thread().filter(|_| self.readers.audience.outlives_task()) else { return };
+        for file in files.iter().filter(|file| !file.is_config) {
+            if let Some(value) = values.find(&file.version_id)
+                && let Some(search) = ContainerSearch::new(&value.bytes, self.run_began_at)
+            {
+                thread.send_after_queued_reads(Message::Value(self.key(file), search));
+            }
+        }
     }
 
     /// Returns, for each file path, which processes have read which versions. This is saved so that the information

@@ -195,6 +195,7 @@ impl<'a> Supervisor<'a> {
         }
 
         let has_updated_files = self.update_files(assignment, attempt).await;
+        self.context.reads.note_values(&self.files.sets().existing_files(), &self.context.shared.values);
         if has_updated_files {
             self.send_pending_notification(assignment).await;
         }

@@ -8951,6 +8951,9 @@ pub struct MemoryReceipt {
     /// the first few of them: app.service
     #[prost(string, repeated, tag = "7")]
     pub programs: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// a reboot does not end them
+    #[prost(bool, tag = "8")]
+    pub outlives_boot: bool,
 }
 /// Whether the task's program has read a file. Reads by health checks, `exec` and the worker itself do not count.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

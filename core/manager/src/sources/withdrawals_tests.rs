@@ -111,6 +111,7 @@ impl Site {
                 target: key.target,
                 is_released: true,
                 outlives_task: false,
+                outlives_boot: false,
                 programs: Vec::new(),
             })
             .collect();

@@ -190,12 +190,13 @@ pub(crate) fn report_from_proto(mut report: v1::ReportRequest, now_ms: i64) -> R
 }
 
 fn memory_receipt_from_proto(receipt: v1::MemoryReceipt) -> Result<MemoryReceipt, Failure> {
-    let v1::MemoryReceipt { task_id, secret_id, version, target, released, outlives_task, programs } = receipt;
+    let v1::MemoryReceipt { task_id, secret_id, version, target, released, outlives_task, outlives_boot, programs } =
+        receipt;
     limits::check_id("task", &task_id)?;
     limits::check_id("secret", &secret_id)?;
     limits::check_target(&target)?;
     let (task, secret) = (TaskId::new(task_id), SecretId::new(secret_id));
-    Ok(MemoryReceipt { task, secret, version, target, is_released: released, outlives_task, programs })
+    Ok(MemoryReceipt { task, secret, version, target, is_released: released, outlives_task, outlives_boot, programs })
 }
 
 /// A worker's report, checked and converted to the state's types.

@@ -161,7 +161,7 @@ fn has_node_left(transaction: &Transaction<'_>, node: &NodeId) -> bool {
 
 /// Marks the pending erasures of a node that has left the cluster as done, because it will send no more receipts.
 pub(super) fn waive_erasure_receipts(transaction: &mut Transaction<'_>, node: &NodeId) {
-    super::memory_copy::release_on_node(transaction, node, |readers| readers == Readers::Task);
+    super::memory_copy::release_on_node(transaction, node, |copy| copy.readers == Readers::Task);
     let pending_erasures =
         transaction.state.file_records_on(node).filter(|(_, file_record)| file_record.erasure_pending);
     let keys: Vec<FileRecordKey> = pending_erasures.map(|(key, _)| key.clone()).collect();

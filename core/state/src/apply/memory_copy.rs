@@ -59,7 +59,8 @@ pub(super) fn apply_receipts(transaction: &mut Transaction<'_>, node: &NodeId, r
             release(transaction, &key);
         } else if receipt.outlives_task {
             let programs = receipt.programs.iter().take(5).map(|name| shorten(name, 100)).collect();
-            let copy = MemoryCopy { readers: Readers::Host, programs, ..copy.clone() };
+            let copy =
+                MemoryCopy { readers: Readers::Host, outlives_boot: receipt.outlives_boot, programs, ..copy.clone() };
             store(transaction, &key, Some(copy));
         }
     }
@@ -104,15 +105,18 @@ pub(super) fn release_after_reboot(
     if let Some(old) = transaction.state.node_info(node).get(BOOT_ID_FACT)
         && new_info.get(BOOT_ID_FACT).is_some_and(|new| new != old)
     {
-        // Docker starts its containers again, with the variables that it has stored.
-        release_on_node(transaction, node, |readers| readers != Readers::Containers);
+        release_on_node(transaction, node, |copy| !copy.outlives_boot);
     }
 }
 
-pub(super) fn release_on_node(transaction: &mut Transaction<'_>, node: &NodeId, has_ended: impl Fn(Readers) -> bool) {
+pub(super) fn release_on_node(
+    transaction: &mut Transaction<'_>,
+    node: &NodeId,
+    has_ended: impl Fn(&MemoryCopy) -> bool,
+) {
     let keys: Vec<FileRecordKey> = keys_on(transaction.state, node).cloned().collect();
     for key in keys {
-        if transaction.state.secrets.memory_copies.get(&key).is_some_and(|copy| has_ended(copy.readers)) {
+        if transaction.state.secrets.memory_copies.get(&key).is_some_and(&has_ended) {
             release(transaction, &key);
         }
     }

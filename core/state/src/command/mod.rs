@@ -482,5 +482,6 @@ pub struct MemoryReceipt {
     /// Whether the worker has proof that no program has the value.
     pub is_released: bool,
     pub outlives_task: bool,
+    pub outlives_boot: bool,
     pub programs: Vec<String>,
 }

@@ -139,6 +139,8 @@ pub struct MemoryCopy {
     pub hostname: String,
     pub task_name: String,
     pub readers: Readers,
+    /// Whether Docker has stored the value, and gives it to a container again after a reboot.
+    pub outlives_boot: bool,
     /// The programs that the worker has named, such as `app.service`.
     pub programs: Vec<String>,
 }

@@ -63,6 +63,7 @@ impl State {
             hostname,
             task_name: task.name.clone(),
             readers,
+            outlives_boot: readers == Readers::Containers,
             programs: Vec::new(),
         })
     }

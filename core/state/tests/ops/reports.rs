@@ -81,6 +81,7 @@ impl Op {
                     target: key.target,
                     is_released: self.other.is_multiple_of(4),
                     outlives_task: true,
+                    outlives_boot: false,
                     programs: Vec::new(),
                 });
                 let (swarms, syncing, memory) = (Vec::new(), BTreeMap::new(), Vec::from_iter(memory));
