@@ -10,8 +10,9 @@ use std::time::SystemTime;
 
 use wardroom_keys::SecretBytes;
 
-/// A shorter value could match by chance, and a longer one is not kept in a variable.
-const VALUE_BYTES: std::ops::RangeInclusive<usize> = 8..=4096;
+/// Anything shorter could match by chance.
+const VALUE_BYTES_MIN: usize = 8;
+const TOKEN_BYTES_MIN: usize = 16;
 
 static CONTAINERS_DIR: LazyLock<PathBuf> = LazyLock::new(|| {
     let settings = std::fs::read("/etc/docker/daemon.json").unwrap_or_default();
@@ -23,29 +24,19 @@ static CONTAINERS_DIR: LazyLock<PathBuf> = LazyLock::new(|| {
 #[derive(Clone)]
 pub(super) struct ContainerSearch {
     hasher: RandomState,
-    /// Each line of an environment file becomes a variable of its own.
-    lines: Vec<Line>,
-    created_since: Option<SystemTime>,
-}
-
-#[derive(Clone)]
-struct Line {
     length: usize,
     /// The sum of the bytes, which rules out most positions without a hash.
     sum: u8,
     hash: u64,
+    created_since: Option<SystemTime>,
 }
 
 impl ContainerSearch {
     pub(super) fn new(value: &SecretBytes, created_since: Option<SystemTime>) -> Option<Self> {
-        let value = Some(value.expose().trim_ascii()).filter(|value| VALUE_BYTES.contains(&value.len()))?;
-        let hasher = RandomState::new();
-        let lines = value.split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii).filter(|line| !line.is_empty());
-        let lines = lines
-            .map(escape)
-            .map(|line| Line { length: line.len(), sum: sum(line.expose()), hash: hasher.hash_one(line.expose()) })
-            .collect();
-        Some(Self { hasher, lines, created_since })
+        let value = Some(value.expose().trim_ascii()).filter(|value| value.len() >= VALUE_BYTES_MIN)?;
+        let text = escape(longest_token(value).unwrap_or(value));
+        let (text, hasher) = (text.expose(), RandomState::new());
+        Some(Self { length: text.len(), sum: sum(text), hash: hasher.hash_one(text), hasher, created_since })
     }
 
     /// The directories of the containers that have the value. Each exists until its container is removed.
@@ -59,15 +50,23 @@ impl ContainerSearch {
     }
 
     fn is_in(&self, json: &[u8]) -> bool {
-        self.lines.iter().all(|line| {
-            let mut sum_before_last = sum(json.get(..line.length - 1).unwrap_or_default());
-            json.windows(line.length).any(|part| {
-                let sum = sum_before_last.wrapping_add(part[line.length - 1]);
-                sum_before_last = sum.wrapping_sub(part[0]);
-                sum == line.sum && self.hasher.hash_one(part) == line.hash
-            })
+        let mut sum_before_last = sum(json.get(..self.length - 1).unwrap_or_default());
+        json.windows(self.length).any(|part| {
+            let sum = sum_before_last.wrapping_add(part[self.length - 1]);
+            sum_before_last = sum.wrapping_sub(part[0]);
+            sum == self.sum && self.hasher.hash_one(part) == self.hash
         })
     }
+}
+
+/// The likely key in a URL, in JSON or in an environment file. A script may pass on only that field.
+fn longest_token(value: &[u8]) -> Option<&[u8]> {
+    let is_variable_name = |token: &[u8]| token.iter().all(|byte| byte.is_ascii_uppercase() || *byte == b'_');
+    // Of several, take the first: a file often has a private key before its certificates.
+    value
+        .rsplit(|byte| !byte.is_ascii_alphanumeric() && !b"_-+/".contains(byte))
+        .filter(|token| token.len() >= TOKEN_BYTES_MIN && !is_variable_name(token))
+        .max_by_key(|token| token.len())
 }
 
 fn sum(bytes: &[u8]) -> u8 {
@@ -93,14 +92,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_value_is_found_with_all_its_lines_as_docker_stores_them() {
-        let json = r#"{"Env":["USER=app_1","URL=pg://app:pass\"word~@db","PASSWORD=hunter"]}"#
+    fn a_value_or_its_key_is_found_as_docker_stores_it() {
+        let json = r#"{"Env":["API=sk_0123456789abcdef","URL=pg://app:pass\"word~@db","PASSWORD=hunter"]}"#
             .replace('~', concat!("\\", "u0026"));
         let is_found = |value: &str| {
             ContainerSearch::new(&SecretBytes::new(value.into()), None)
                 .is_some_and(|search| search.is_in(json.as_bytes()))
         };
-        assert!(is_found("pass\"word&\n") && is_found("PASSWORD=hunter\r\n\r\nUSER=app_1"));
-        assert!(!is_found("PASSWORD=huntre\nUSER=app_1") && !is_found("hunter") && !is_found(&"long".repeat(99)));
+        assert!(is_found("pass\"word&\n") && is_found("ID=7\r\nexport THE_KEY_OF_THE_PROVIDER='sk_0123456789abcdef'"));
+        assert!(!is_found("sk_0123456789abcdfe") && !is_found("hunter") && !is_found(&"long".repeat(99)));
     }
 }
