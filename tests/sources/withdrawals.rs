@@ -304,4 +304,7 @@ fn a_disconnected_standby_keeps_a_leak_open() {
     let rotation = site.demo.line("secret rotate db --erase-old --yes");
     assert!(rotation.err.contains("standbys") && rotation.err.contains("PgBouncer"), "{}", rotation.err);
     assert!(!site.is_closed("db@1"));
+    site.demo.line("secret rm db").refused(7, &["v1 may still work", "secret write-off db"]);
+    site.demo.line("secret write-off db --reason ended --yes").ok();
+    site.demo.line("secret rm db").ok();
 }

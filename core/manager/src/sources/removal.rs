@@ -1,5 +1,5 @@
-//! Refuses to remove a secret if a credential in use would then be withdrawn. The state itself refuses the removal
-//! while a service has the secret.
+//! Refuses to remove a secret if a credential in use would then be withdrawn, or one that may still work would be
+//! forgotten. The state itself refuses the removal while a service has the secret.
 
 use wardroom_state::State;
 use wardroom_state::model::credential::{CredentialKey, Kind, Use};
@@ -13,6 +13,11 @@ use crate::wire::error::Failure;
 
 pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failure> {
     let name = context.replica.read(|state| state.secret_name(id).to_owned());
+    if let Some((version, text)) = context.replica.read(|state| open_leak(state, id)) {
+        return Err(Failure::precondition(format!(
+            "{name} v{version} may still work: {text} Then run `wardroom secret write-off {name}`"
+        )));
+    }
     let credentials: Vec<CredentialKey> = context.replica.read(|state| {
         let was_delivered = state.file_records_of_secret(id).next().is_some();
         let working = state.credentials().filter(|(_, credential)| credential.must_keep_working());
@@ -43,6 +48,15 @@ pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failur
         }
     }
     Ok(())
+}
+
+/// A revoked or erased version whose account may still work on another server, and what to do about that.
+fn open_leak(state: &State, id: &SecretId) -> Option<(u32, String)> {
+    let is_erased = |version| {
+        state.rotations_of(id).any(|rotation| rotation.from == Some(version) && state.erases_old(&rotation.id))
+    };
+    let mut leaked = state.credentials_of(id).filter(|(key, account)| account.is_revoked || is_erased(key.version));
+    leaked.find_map(|(key, _)| Some((key.version, state.account_notes(key)?.unreached.first()?.clone())))
 }
 
 /// The versions of the secret `id` that have or had the value of a credential.

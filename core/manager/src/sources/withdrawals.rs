@@ -197,6 +197,8 @@ async fn note_unreached_servers(
         if context.replica.read(|state| !state.secrets().contains_key(&key.secret)) {
             return Some(StepResult::StillWorks { error, sql: statements(AccountStep::Disable) });
         }
+        let accounts = context.replica.read(|state| accounts_at_old_server(state, key, &credential.identity, asked));
+        let sql = |step| manual_statements(context, from, &accounts, step).into_values().collect::<Vec<_>>().join(" ");
         unreached.push(format!(
             "{error}; at {issuer}, run: {} {}",
             sql(AccountStep::Disable),
@@ -213,6 +215,29 @@ async fn note_unreached_servers(
         return None;
     }
     Some(StepResult::SessionsRemain { error: "the result was not recorded".to_owned(), sql: Statements::new() })
+}
+
+/// The accounts to disable at the server from which the source has moved. If `new_server` is an older copy, the two
+/// have changed places. So the other one is included, unless it is in use there or was never created.
+fn accounts_at_old_server<'a>(
+    state: &State,
+    key: &CredentialKey,
+    identity: &'a Identity,
+    new_server: &str,
+) -> Vec<&'a str> {
+    let at_old_server = || {
+        state.credentials_of(&key.secret).filter(|(key, _)| {
+            key.kind == Kind::Account && state.account_notes(key).is_none_or(|notes| notes.server != new_server)
+        })
+    };
+    let mut accounts = identity.issued_accounts();
+    if let Identity::Account { others, .. } = identity
+        && at_old_server().count() > 1
+        && !at_old_server().any(|(_, account)| account.must_keep_working())
+    {
+        accounts.extend(others.iter().map(String::as_str));
+    }
+    accounts
 }
 
 /// Whether the key or accounts in `identity` are still accepted by the external system, according to the records of any
