@@ -141,10 +141,7 @@ pub(super) fn steps_to_close(view: &ClusterView, secret: &Secret, leak: &Exposur
     steps.push(erase_copies_step(view, secret, leak));
     steps.extend(other_secrets_step(view, secret, leak));
     steps.extend(credential_steps::withdrawal_steps(view, secret, &leak.credentials));
-    // The steps above must not seem to cover the other versions too.
-    if !leak.credentials.is_empty()
-        && let Some(warning) = credentials::unmanaged_warning(secret, |number| leak.versions.contains(&number))
-    {
+    if let Some(warning) = credentials::unmanaged_warning(secret, |number| leak.versions.contains(&number)) {
         steps.push(Step::unknown(Goal::Withdrawn, warning));
     }
     steps
