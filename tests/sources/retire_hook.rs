@@ -369,7 +369,7 @@ fn a_key_from_before_the_hook_is_not_called_retired() {
     let revoked = demo.line("secret revoke late --yes");
     assert!(revoked.code == 0 && revoked.err.contains("v1 may still work"), "{}", revoked.err);
     let is_closed = |name| demo.line(&format!("secret exposure {name} --format json")).json()["closed"] == true;
-    assert!(!is_closed("late") && is_closed("late@2"));
+    assert!(!is_closed("late") && !is_closed("late@1") && is_closed("late@2"));
 }
 
 #[test]
@@ -385,4 +385,18 @@ fn a_revoked_key_names_the_other_version_that_it_waits_for() {
     demo.line("secret revoke key@1 --yes").ok();
     assert!(retired(&demo).contains("alpha"));
     fs::write(demo.dir.join("go"), "").unwrap();
+}
+
+#[test]
+fn a_rollback_to_a_key_whose_hook_has_failed_keeps_the_other_key() {
+    let demo = demo();
+    fs::write(demo.dir.join("down"), "").unwrap();
+    rotate(&demo, "beta").ok();
+    await_finding(&demo, 1, "the provider is down");
+    demo.line("secret rollback key --yes").ok();
+    fs::remove_file(demo.dir.join("down")).unwrap();
+    await_finding(&demo, 2, "the only value that works");
+    assert_eq!(retired(&demo), "");
+    rotate(&demo, "gamma").ok();
+    await_destroyed(&demo, 2);
 }

@@ -48,6 +48,9 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
         if lacks_successor(state, secret, key) {
             uses.insert(Use::NoSuccessor);
         }
+        if key.kind == Kind::Key && may_current_key_be_revoked(state, secret) {
+            uses.insert(Use::FailedRotation);
+        }
         if let Some(until_ms) = valid_until_ms(state, secret, key, now_ms).filter(|until_ms| *until_ms > now_ms) {
             uses.insert(Use::TimeToGoBack { until_ms });
         }
@@ -104,6 +107,14 @@ fn lacks_successor(state: &State, secret: &Secret, key: &CredentialKey) -> bool 
         Kind::Key => is_generated(current) && !is_generated(key.version),
         Kind::Account => state.credential_of(&secret.id, current, Kind::Account).is_none(),
     }
+}
+
+/// Whether a rollback has returned to a key whose retire hook has failed, possibly after revoking it.
+fn may_current_key_be_revoked(state: &State, secret: &Secret) -> bool {
+    let current = secret.current.and_then(|number| state.credential_of(&secret.id, number, Kind::Key));
+    current.is_some_and(|current| {
+        state.credentials_of(&secret.id).any(|(_, old)| old.failure.is_some() && old.identity == current.identity)
+    })
 }
 
 /// Until when a replaced credential stays valid so that an operator can go back to it. Returns `None` if it does not,

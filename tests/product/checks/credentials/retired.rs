@@ -263,7 +263,14 @@ fn may_deliver(world: &World, secret: &Secret, marker: &str) -> bool {
     }
     let Some(current) = secret.current_version() else { return true };
     let phase = intent.view.rotation_of_secret(&secret.id).map(wardroom_api::v1::Rotation::phase);
-    !matches!(phase, Some(RotationPhase::Done | RotationPhase::RolledBack))
+    // The hook may have revoked the current key before it failed, and then the other one is the last that works.
+    let is_current_in_doubt = secret.credentials.iter().any(|old| {
+        old.failure.is_some()
+            && !old.hook.is_empty()
+            && secret.versions_with_value_of(current).any(|same| same.number == old.version)
+    });
+    is_current_in_doubt
+        || !matches!(phase, Some(RotationPhase::Done | RotationPhase::RolledBack))
         || intent.marker(current) == Some(marker)
         || is_pinned(world, secret, &versions)
         || intent.view.services_granted(&secret.id).any(|service| world.is_stuck(service))
