@@ -400,3 +400,14 @@ fn a_rollback_to_a_key_whose_hook_has_failed_keeps_the_other_key() {
     rotate(&demo, "gamma").ok();
     await_destroyed(&demo, 2);
 }
+
+#[test]
+fn a_retired_key_is_refused_by_a_secret_that_had_it_before_its_own_hook() {
+    let demo = demo();
+    demo.feed(&["secret", "create", "copy", "-"], b"alpha").ok();
+    demo.feed(&["secret", "rotate", "copy", "-", "--erase-old", "--yes"], b"other").ok();
+    demo.line("secret update --retire-hook drop copy").ok();
+    rotate(&demo, "beta").ok();
+    await_destroyed(&demo, 1);
+    demo.feed(&["secret", "rotate", "copy", "-", "--yes"], b"alpha").refused(7, &["was retired at its provider"]);
+}

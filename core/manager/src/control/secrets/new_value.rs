@@ -39,16 +39,14 @@ pub(super) fn plan_checks(
         state.check_value_works(secret, exact_fingerprint)?;
         may_be_retired(state, secret, &fingerprints)
     });
-    match may_be_revoked {
-        Err(refusal) => checks.push(new_check(CheckLevel::Blocked, refusal.to_string())),
-        Ok(true) => {
+    match (may_be_revoked, sources::equal_values::retirement_refusal(context, new_value)) {
+        (Err(refusal), _) => checks.push(new_check(CheckLevel::Blocked, refusal.to_string())),
+        (_, Some(refusal)) => checks.push(new_check(CheckLevel::Blocked, refusal)),
+        (Ok(true), None) => {
             let problem = "may have been revoked at its provider by the retire hook";
             checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
         }
-        Ok(false) => {
-            let refusal = sources::equal_values::retirement_refusal(context, new_value);
-            checks.extend(refusal.map(|text| new_check(CheckLevel::Blocked, text)));
-        }
+        (Ok(false), None) => {}
     }
 
     let Ok(Some(current)) = sources::current_value(context, id) else { return checks };
