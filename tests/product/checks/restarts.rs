@@ -1,6 +1,6 @@
 //! A step ends no program that it does not concern.
 
-use wardroom_api::v1::{Grant, OnChange, ServiceSpec};
+use wardroom_api::v1::{Availability, Grant, OnChange, ServiceSpec};
 
 use super::{Check, Turn, Verdict};
 use crate::machines::is_running;
@@ -10,6 +10,18 @@ use crate::world::RunningTask;
 pub(super) struct Restarts;
 
 impl Check for Restarts {
+    /// A drain returns before its tasks have ended, which must not count against the next step.
+    fn eventually(&mut self, turn: &Turn<'_>) -> Verdict {
+        let world = turn.now;
+        for running in world.running().filter(|running| !running.spec.one_off && world.is_calm(running.service)) {
+            let node = world.intent.view.nodes.get(&running.task.node_id);
+            if node.is_some_and(|node| node.availability() == Availability::Drain) {
+                return Err(format!("{} still runs on a drained node", running.task.name));
+            }
+        }
+        Ok(())
+    }
+
     fn when_settled(&mut self, turn: &Turn<'_>) -> Verdict {
         match ended_tasks(turn).find(|running| !is_concerned(turn, running) && !may_have_other_causes(turn, running)) {
             Some(running) => Err(format!("{} was restarted", running.task.name)),
