@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures_util::{StreamExt, stream};
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::event::ObjectKey;
-use wardroom_state::model::credential::{Credential, DatabaseCheck, Kind, Stage, is_same_role};
+use wardroom_state::model::credential::{Credential, DatabaseCheck, Identity, Kind, Stage, is_same_role};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{ValueExpiry, Version};
 use wardroom_state::validate::SOURCE_PREFIX;
@@ -60,7 +60,7 @@ pub(super) async fn keep_checking(context: &Context) {
         stream::iter(due)
             .for_each_concurrent(CONCURRENT_CHECKS, |(id, from)| async move {
                 let postponed = postpone_expiry(context, &id, &from).await;
-                if let Err(error) = postponed.and(check(context, &id, &from).await) {
+                if let Err(error) = postponed.and(check(context, &id, &from, None).await) {
                     tracing::warn!(from, %error, "cannot check the accounts of a database");
                 }
             })
@@ -93,7 +93,7 @@ pub(crate) async fn test(context: &Context, tested: &str) -> Result<(), Failure>
         if !is_same_role(&from, tested) && !source_name(&from).eq_ignore_ascii_case(tested) {
             continue;
         }
-        let check = check(context, &id, &from).await?;
+        let check = check(context, &id, &from, None).await?;
         let found = context.replica.read(|state| {
             state.secrets().get(&id).map(|secret| wire::credentials::database_check_to_proto(state, secret, &check))
         });
@@ -108,8 +108,14 @@ pub(crate) async fn test(context: &Context, tested: &str) -> Result<(), Failure>
     Ok(())
 }
 
-/// Compares the secret's accounts with the database, and records the result if it has changed.
-pub(super) async fn check(context: &Context, id: &SecretId, from: &str) -> Result<DatabaseCheck, Failure> {
+/// Compares the secret's accounts with the database, and records the result if it has changed. `withdrawn` are
+/// accounts whose withdrawal has just finished, but is not recorded yet.
+pub(super) async fn check(
+    context: &Context,
+    id: &SecretId,
+    from: &str,
+    withdrawn: Option<&Identity>,
+) -> Result<DatabaseCheck, Failure> {
     let Some(expected) = context.replica.read(|state| Some(state.secrets().get(id)?.version_index)) else {
         return Ok(DatabaseCheck::default());
     };
@@ -118,6 +124,16 @@ pub(super) async fn check(context: &Context, id: &SecretId, from: &str) -> Resul
     if !check.enabled_again.is_subset(&recorded.enabled_again) {
         tokio::time::sleep(PAUSE).await;
         check = compare(context, id, from, &recorded).await?;
+    }
+    // An account is not tested while it is being withdrawn, but a revived password may still have sessions there.
+    let is_unfinished = |account: &Credential| {
+        account.identity.kind() == Kind::Account
+            && account.stage == Stage::Unused
+            && !withdrawn.is_some_and(|done| done.covers(&account.identity))
+    };
+    if context.replica.read(|state| state.credentials_of(id).any(|(_, account)| is_unfinished(account))) {
+        check.refused_version = check.refused_version.or(recorded.refused_version);
+        check.enabled_again.extend(recorded.enabled_again.iter().cloned());
     }
     if check != recorded {
         withdrawals::record(

@@ -185,7 +185,7 @@ async fn note_unreached_servers(
     };
     // The result of the withdrawal has to say whether the role can log in, and not repeat a problem that is fixed.
     if found.role_login.is_some() || context.replica.read(|state| state.database_check(&key.secret).is_some()) {
-        let _ = database_checks::check(context, &key.secret, from).await;
+        let _ = database_checks::check(context, &key.secret, from, Some(&credential.identity)).await;
     }
     let asked = &found.server;
     let issuer = context.replica.read(|state| state.account_notes(key).map(|notes| notes.server.clone()));
