@@ -107,17 +107,58 @@ impl reload::How {
 impl Reload {
     /// The units that this hook restarts, if it was created by [`reload::How::restart_units`].
     pub fn restarted_units(&self) -> &[String] {
+        self.arguments_after(RESTART_UNITS_COMMAND)
+    }
+
+    /// The units that this hook reloads, if it was created by [`reload::How::reload_units`].
+    pub fn reloaded_units(&self) -> &[String] {
+        match &self.how {
+            Some(reload::How::Unit(unit)) => std::slice::from_ref(unit),
+            _ => self.arguments_after(RELOAD_UNITS_COMMAND),
+        }
+    }
+
+    fn arguments_after(&self, command: [&str; 3]) -> &[String] {
         let Some(reload::How::Command(ReloadCommand { words })) = &self.how else { return &[] };
-        match words.split_at_checked(RESTART_UNITS_COMMAND.len()) {
-            Some((command, units)) if command == RESTART_UNITS_COMMAND => units,
+        match words.split_at_checked(command.len()) {
+            Some((start, units)) if start == command => units,
             _ => &[],
+        }
+    }
+
+    /// Whether the hook is known to stop its program. What a script does is unknown.
+    pub fn restarts(&self) -> bool {
+        let Some(reload::How::Command(ReloadCommand { words })) = &self.how else { return false };
+        let mut words = words.iter().flat_map(|word| word.split_whitespace());
+        words.any(|word| ["restart", "try-restart", "stop", "down", "--force-recreate"].contains(&word))
+    }
+
+    /// Says what the hook does and what is watched afterwards, such as `app is restarted and watched`.
+    pub fn describe(&self) -> String {
+        let about = |units: &[String], verb| {
+            format!("{} {} {verb} and watched", units.join(", "), if units.len() == 1 { "is" } else { "are" })
+        };
+        match (self.restarted_units(), self.reloaded_units(), &self.how) {
+            (units @ [_, ..], ..) => about(units, "restarted"),
+            (_, units @ [_, ..], _) => about(units, "reloaded"),
+            (.., Some(reload::How::Pidfile(file))) => format!("the process of {} is signalled and watched", file.path),
+            _ => "the reload command runs, and any reader is watched".to_owned(),
         }
     }
 
     /// Returns how long a worker may spend on this hook. A restart gets the time both to stop and to start the unit.
     pub fn timeout_ms(&self) -> u64 {
-        if self.restarted_units().is_empty() { RELOAD_TIMEOUT_MS } else { 2 * UNIT_TIMEOUT_MS }
+        if self.restarted_units().is_empty() && self.reloaded_units().is_empty() {
+            RELOAD_TIMEOUT_MS
+        } else {
+            2 * UNIT_TIMEOUT_MS
+        }
     }
+}
+
+/// How long a worker waits after a reload hook for a program that runs for `monitor_ms`. It may start late.
+pub fn longest_watch_ms(monitor_ms: u64) -> u64 {
+    monitor_ms.saturating_mul(2).saturating_add(10_000)
 }
 
 #[cfg(test)]

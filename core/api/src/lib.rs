@@ -55,10 +55,10 @@ pub use version_scope::VersionScope;
 pub use view::{ClusterView, Grouped};
 pub use wardroom_records::finding::{FormerAccess, Severity};
 pub use wardroom_records::node::{NodeMessage, RunnerHostname};
-pub use wardroom_records::plan::{StackWarning, ValueCheck};
+pub use wardroom_records::plan::{OUTAGE, StackWarning, ValueCheck};
 pub use wardroom_records::rotation::RotationMessage;
 pub use wardroom_records::swarm::{LostSwarmNode, StuckRollback};
-pub use wardroom_records::task::TaskActivity;
+pub use wardroom_records::task::{ProgramHealth, TaskActivity};
 pub use wardroom_records::{BOOT_ID_FACT, DEFAULT_RETIRE_AFTER_MS, LEAVES_CONTAINERS_LABEL, audit};
 pub use wardroom_text::{patterns, plural};
 
@@ -69,6 +69,10 @@ pub const CONFIG: &str = "config/";
 /// The label on the temporary service that a `run` command creates, if that command restarts its program whenever a
 /// secret gets a new value.
 pub const RESTARTS_LABEL: &str = "wardroom.restarts";
+/// The label that limits the take-over of a sync service to some targets, which it separates with commas.
+pub const TAKE_OVER_LABEL: &str = "wardroom.take-over";
+/// The constraint that keeps a finished job of a Docker Swarm from running again. No node meets it.
+pub const PARKED_CONSTRAINT: &str = "node.id==parked-by-wardroom";
 /// The minimum number of characters in the passphrase of a backup.
 pub const PASSPHRASE_MIN: usize = 12;
 /// The label that marks a service whose program renders its secrets into other files. The managers record those files

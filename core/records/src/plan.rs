@@ -5,6 +5,8 @@ use std::fmt;
 const USED_BEFORE: &str = "the value was used before, in version ";
 const DEPLOYED_BEFORE: &str = "the value was deployed before, in version ";
 const NOT_COMPARABLE: &str = "the value cannot be compared with the deleted version ";
+/// Follows the name of the service in each warning that all its tasks stop at once.
+pub const OUTAGE: &str = " is down while ";
 const NEW_VALUE: &str = "the new value ";
 const NEXT_STACK_DEPLOY: &str = ": the next `docker stack deploy` ";
 

@@ -45,6 +45,51 @@ impl fmt::Display for TaskActivity<'_> {
     }
 }
 
+/// What a worker knows about the host programs that use the files of a task. It reports this as the task's health,
+/// which `Display` writes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ProgramHealth {
+    NotWatched,
+    /// The files have changed, and the programs have not yet run for the service's monitor time.
+    Monitored,
+    Running,
+    /// An operator or a revocation has stopped the programs.
+    Stopped,
+    Failed(String),
+}
+
+impl ProgramHealth {
+    pub fn parse(health: &str) -> Self {
+        match health {
+            "" => Self::NotWatched,
+            "starting" => Self::Monitored,
+            "healthy" => Self::Running,
+            "stopped" => Self::Stopped,
+            reason => Self::Failed(reason.to_owned()),
+        }
+    }
+
+    pub fn may_serve(&self) -> bool {
+        !matches!(self, Self::Stopped | Self::Failed(_))
+    }
+
+    pub fn is_failure(&self) -> bool {
+        matches!(self, Self::Failed(_))
+    }
+}
+
+impl fmt::Display for ProgramHealth {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::NotWatched => "",
+            Self::Monitored => "starting",
+            Self::Running => "healthy",
+            Self::Stopped => "stopped",
+            Self::Failed(reason) => reason,
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::TaskActivity::{self, Reloaded, Reloading, Syncing};

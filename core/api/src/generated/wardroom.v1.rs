@@ -1727,6 +1727,9 @@ pub struct SwarmService {
     /// why it keeps a revoked value, or could not get a new one now
     #[prost(string, tag = "5")]
     pub problem: ::prost::alloc::string::String,
+    /// the warning that a new value would stop all its tasks at once
+    #[prost(string, tag = "6")]
+    pub outage: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct AuditRecord {
@@ -8892,6 +8895,12 @@ pub struct TaskAssignment {
     /// With the swarm executor: the copies that are on record for its service, without their names and services.
     #[prost(message, repeated, tag = "14")]
     pub swarm_values: ::prost::alloc::vec::Vec<SwarmValue>,
+    /// with the files executor: how long its programs must run after a change
+    #[prost(uint64, tag = "15")]
+    pub monitor_ms: u64,
+    /// with the files executor: a revoked file is being erased, and none replaces it
+    #[prost(bool, tag = "16")]
+    pub loses_revoked_file: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SwarmValue {

@@ -2,3 +2,4 @@
 
 mod defaults;
 pub mod mistakes;
+mod risks;

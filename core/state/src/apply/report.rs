@@ -332,7 +332,14 @@ fn apply_task_status(transaction: &mut Transaction<'_>, node: &NodeId, report: &
         return;
     }
 
-    let status = reported_status(&task.status, report, transaction.now_ms);
+    let mut status = reported_status(&task.status, report, transaction.now_ms);
+    // The monitor time and the delay of a rollout count from the end of the reload hook.
+    if status.monitors_programs()
+        && !task.status.monitors_programs()
+        && transaction.state.supports(Feature::MONITORED_PROGRAMS)
+    {
+        status.since_ms = transaction.now_ms;
+    }
     let is_unchanged = task.status == status;
     let syncing = if transaction.state.syncs_swarm(task) { syncing.cloned() } else { None };
     transaction.set_syncing(&report.task, syncing);

@@ -100,6 +100,8 @@ impl Feature {
     pub const SHARED_VALUES: Self = Self(9);
     /// A sync task's report reopens the record of a revoked value whose name is back in its Docker Swarm.
     pub const RESTORED_SWARM_COPIES: Self = Self(9);
+    /// The status of a task is dated anew when its worker begins to monitor the host's programs after a change.
+    pub const MONITORED_PROGRAMS: Self = Self(9);
 
     pub fn is_in(self, format: impl Into<u32>) -> bool {
         format.into() >= u32::from(self.0)

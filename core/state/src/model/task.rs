@@ -1,7 +1,7 @@
 //! Defines tasks. A task is one replica of a service on one node, together with the exact secret versions that it gets.
 
 use serde::{Deserialize, Serialize};
-use wardroom_records::task::TaskActivity;
+use wardroom_records::task::{ProgramHealth, TaskActivity};
 
 use crate::model::ids::{NodeId, SecretId, ServiceId, TaskId, VersionId};
 use crate::model::service::OnChange;
@@ -50,6 +50,13 @@ impl TaskStatus {
     /// `None` if the status message reports no such activity.
     pub fn activity(&self) -> Option<TaskActivity<'_>> {
         TaskActivity::parse(&self.message)
+    }
+
+    /// Whether the task's reload hook has ended, and its worker is monitoring the host's programs.
+    pub(crate) fn monitors_programs(&self) -> bool {
+        self.state == TaskState::Running
+            && self.activity().is_none()
+            && ProgramHealth::parse(&self.health) == ProgramHealth::Monitored
     }
 }
 

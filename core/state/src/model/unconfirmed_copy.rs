@@ -84,8 +84,16 @@ pub struct SwarmService {
     /// When wardroom last found that this service had gone back to an earlier version of the secret, and updated it
     /// again. 0 means never.
     pub reverted_at_ms: i64,
-    /// Why the service still has a revoked value, or cannot be given a new one.
+    /// Why the service still has a revoked value, or cannot be given a new one. A second line warns that a new
+    /// value would stop all its tasks.
     pub problem: String,
+}
+
+impl SwarmService {
+    /// Splits `problem` into the obstacle and the warning of an outage. Either may be empty.
+    pub fn problem_and_outage(&self) -> (&str, &str) {
+        self.problem.split_once('\n').unwrap_or((&self.problem, ""))
+    }
 }
 
 /// Why the new value of a secret has not reached all services of a Docker Swarm yet.

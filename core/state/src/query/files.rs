@@ -8,7 +8,7 @@ use crate::encoding::Feature;
 use crate::model::file_record::{FileRecord, FileRecordKey, MemoryCopy, Readers, Reading};
 use crate::model::ids::SecretId;
 use crate::model::service::Executor;
-use crate::model::task::TaskState;
+use crate::model::task::{Task, TaskState};
 use crate::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 use crate::store::State;
 
@@ -75,6 +75,12 @@ impl State {
         let mut copies = records.filter_map(|(other, _)| self.secrets.memory_copies.get(other));
         self.has_working_credential(&key.secret, key.version)
             && !copies.any(|copy| copy.readers == readers && copy.hostname == hostname)
+    }
+
+    /// The files that a task has lost without a replacement, and whose erasure its worker has not confirmed yet.
+    pub fn files_being_removed<'a>(&'a self, task: &'a Task) -> impl Iterator<Item = &'a FileRecordKey> {
+        let pending = self.file_records_of_task(&task.id).filter(|(_, record)| record.erasure_pending);
+        pending.map(|(key, _)| key).filter(|key| task.file_at(key.file_target()).is_none())
     }
 
     /// Whether a worker still has to confirm the erasure of a file with this version.

@@ -40,6 +40,9 @@ impl State {
         let sources: BTreeSet<&SecretId> = self.secrets_with_prefix(SOURCE_PREFIX).map(|source| &source.id).collect();
         let mut included = self.secrets_with_problems();
         included.extend(self.expiring_secrets(now_ms));
+        // A scheduled rotation may take a service down.
+        let granted = self.indexes.services_by_secret.keys().filter_map(|id| self.secrets().get(id));
+        included.extend(granted.filter(|secret| secret.schedule.is_some()).map(|secret| &secret.id));
         included.retain(|id| self.secrets().contains_key(id) && !sources.contains(id));
 
         // A secret that is past its maximum age is normally overdue. But if it may be rotated only during certain

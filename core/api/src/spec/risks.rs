@@ -1,0 +1,103 @@
+//! Predicts the harm that a new secret value can do, for wardroom's services and for those of a Docker Swarm.
+
+use crate::v1::{Executor, MountKind, Plan, Reload, RestartCondition, RollOrder, ServiceSpec};
+use crate::{OUTAGE, TAKE_OVER_LABEL};
+
+impl ServiceSpec {
+    pub fn reload_hook(&self) -> Option<&Reload> {
+        self.run.as_ref()?.reload.as_ref()
+    }
+
+    /// Whether the service's program runs once, so that a new value must not restart it.
+    pub fn runs_once(&self) -> bool {
+        let has_program = !matches!(self.executor(), Executor::Files | Executor::Swarm);
+        has_program && (self.is_job() || self.restart_or_default().condition() == RestartCondition::None)
+    }
+
+    /// Returns a warning if restarting the service's `running` copies stops all of them at once.
+    pub fn outage_warning(&self, running: usize) -> Option<String> {
+        let (run, update) = (self.run.as_ref()?, self.update_or_default());
+        let is_unit = self.executor() == Executor::Files;
+        // The tasks of these services can be replaced without stopping a program.
+        if self.executor() == Executor::Swarm || (is_unit && !self.reload_hook().is_some_and(Reload::restarts)) {
+            return None;
+        }
+        let can_overlap = !is_unit && !run.ports.iter().any(|port| port.on_host && port.published != 0);
+        let starts_first = can_overlap && update.order() == RollOrder::StartFirst;
+        if running == 0 || starts_first || (1..running).contains(&(update.parallelism as usize)) {
+            return None;
+        }
+
+        let name = &self.name;
+        if running > 1 {
+            return Some(format!("{name}{OUTAGE}all {running} tasks restart at once; use a parallelism of 1"));
+        }
+        // Two servers must not share a data directory.
+        let has_data = run.mounts.iter().any(|mount| !mount.read_only && mount.kind() != MountKind::Tmpfs);
+        let advice = match (has_data || self.replicas > 1, can_overlap) {
+            (true, _) => "",
+            (false, true) => "; use two replicas or `order: start-first`",
+            (false, false) => "; run it on a second machine",
+        };
+        Some(format!("{name}{OUTAGE}its only task restarts{advice}"))
+    }
+
+    /// Returns a warning if the service may replace values that a Docker Swarm already has.
+    pub fn take_over_warning(&self) -> Option<String> {
+        if !self.run.as_ref()?.take_over || self.grants.is_empty() {
+            return None;
+        }
+        let names: Vec<&str> = match self.labels.get(TAKE_OVER_LABEL) {
+            Some(names) => names.split(',').collect(),
+            None => self.grants.iter().map(|grant| grant.target.as_str()).collect(),
+        };
+        Some(format!(
+            "if Docker has another value for {}, that value is deleted, and its services restart; a service that \
+             stops all its tasks at once, or has only one, is down meanwhile",
+            names.join(", ")
+        ))
+    }
+}
+
+impl Plan {
+    /// The warnings about services that the change stops completely.
+    pub fn outages(&self) -> impl Iterator<Item = String> {
+        self.checks.iter().filter(|check| check.text.contains(OUTAGE)).map(|check| check.text.clone())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use RollOrder::{StartFirst, StopFirst};
+
+    use super::*;
+    use crate::v1::reload::How;
+    use crate::v1::{Mount, RollSettings, RunSpec};
+
+    #[test]
+    fn a_service_is_down_if_all_its_copies_stop_together() {
+        for (executor, running, parallelism, order, is_down) in [
+            (Executor::Container, 0, 1, StopFirst, false),
+            (Executor::Container, 1, 1, StopFirst, true),
+            (Executor::Container, 2, 1, StopFirst, false),
+            (Executor::Container, 2, 2, StopFirst, true),
+            (Executor::Container, 9, 0, StopFirst, true),
+            (Executor::Container, 2, 0, StartFirst, false),
+            (Executor::Files, 1, 1, StartFirst, true),
+            (Executor::Files, 3, 2, StopFirst, false),
+        ] {
+            let reload = Some(Reload { how: How::restart_units(&["app".into()]) });
+            let run = Some(RunSpec { executor: executor.into(), reload, ..RunSpec::default() });
+            let update = Some(RollSettings { parallelism, order: order.into(), ..RollSettings::default() });
+            let spec = ServiceSpec { run, update, ..ServiceSpec::default() };
+            assert_eq!(spec.outage_warning(running).is_some(), is_down, "{running} of {spec:?}");
+        }
+    }
+
+    #[test]
+    fn no_second_task_is_advised_for_a_volume() {
+        let run = Some(RunSpec { mounts: vec![Mount::default()], ..RunSpec::default() });
+        let spec = ServiceSpec { name: "db".into(), run, ..ServiceSpec::default() };
+        assert_eq!(spec.outage_warning(1).unwrap(), "db is down while its only task restarts");
+    }
+}
