@@ -18,7 +18,7 @@ use wardroom_keys::failpoint::is_planted;
 use wardroom_keys::{OsRandom, Random};
 
 use crate::config::AgentConfig;
-use crate::executor::{Executors, FilesOnly, Processes};
+use crate::executor::{Executors, FilesOnly, Processes, StoppedUnits};
 use crate::files::{Files, FilesError, RootError};
 use crate::host::{Host, Prepared};
 use crate::reads::{Reads, Watcher};
@@ -76,7 +76,14 @@ impl AgentDependencies {
             files: Arc::new(files),
             executors: Executors {
                 process: Arc::new(Processes::new(config.shim.clone())),
-                files: Arc::new(FilesOnly { service_paths, ..FilesOnly::default() }),
+                files: Arc::new(FilesOnly {
+                    service_paths,
+                    engine: Some(containers.engine.clone()),
+                    stopped_units: StoppedUnits::load(
+                        host.state_dir.as_ref().map(|dir| dir.join("stopped-units.json")),
+                    ),
+                    ..FilesOnly::default()
+                }),
                 container: Some(Arc::new(containers)),
             },
             reads: Watcher::Kernel(host.state_dir.as_ref().map(|dir| dir.join("readers.json"))),

@@ -43,6 +43,10 @@ pub(crate) struct AssignedTask {
     /// Only for a task that syncs secrets into a Docker Swarm: the secret versions that, as far as the managers know,
     /// have been copied into that Swarm.
     pub(crate) swarm_values: Vec<SwarmValue>,
+    /// How long the host's programs must run after a change of the files.
+    pub(crate) monitor_ms: u64,
+    /// Whether a revoked file is being erased, and none replaces it.
+    pub(crate) loses_revoked_file: bool,
 }
 
 /// The state that the managers want a task to reach.

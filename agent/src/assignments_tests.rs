@@ -34,6 +34,8 @@ fn task(id: &str, desired: Desired, versions: &[&str]) -> AssignedTask {
         withdrawn: Vec::new(),
         credentials: None,
         swarm_values: Vec::new(),
+        monitor_ms: 0,
+        loses_revoked_file: false,
     }
 }
 

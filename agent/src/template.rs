@@ -254,6 +254,8 @@ mod tests {
             withdrawn: Vec::new(),
             credentials: None,
             swarm_values: Vec::new(),
+            monitor_ms: 0,
+            loses_revoked_file: false,
         };
         let node = Node { id: "n1".into(), hostname: "host-a".into() };
         TemplateContext::new(&task, &node)

@@ -12,12 +12,13 @@ use rustix::fd::OwnedFd;
 use rustix::process::Pid;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
+use wardroom_api::ProgramHealth;
 use wardroom_api::v1::{Reload, RunSpec};
 
+use super::host_programs::{HostPrograms, StoppedUnits};
 use super::process::exit_handle;
-use super::reload::ReloadError;
 use super::reload_result::{Answer, RunClient};
-use super::{Executor, ExecutorError, Exit, Job, Running, WorkloadEvent, reload, unit};
+use super::{Executor, ExecutorError, Exit, FileChange, Job, LocalEngine, Running, WorkloadEvent, unit};
 use crate::files::FileAccess;
 use crate::files::service_paths::{ServicePath, ServicePaths};
 use crate::reads::{Audience, TaskReads, process_start_time};
@@ -43,6 +44,9 @@ pub struct FilesOnly {
     pub runner_process: Option<String>,
     /// Gives each service a path that stays the same when its task is replaced.
     pub service_paths: Option<Arc<ServicePaths>>,
+    /// The engine whose containers may mount those paths.
+    pub engine: Option<LocalEngine>,
+    pub(crate) stopped_units: StoppedUnits,
 }
 
 #[tonic::async_trait]
@@ -86,7 +90,7 @@ impl Executor for FilesOnly {
             let files = HeldFiles { dir: job.secrets_dir.clone(), reads: Arc::clone(&job.reads) };
             self.held_files.send_replace(Some(files));
         }
-        Ok(Box::new(FilesTask { job: job.clone(), lifetime, path, run_client }))
+        Ok(Box::new(FilesTask { job: job.clone(), lifetime, path, run_client, programs: self.programs(job) }))
     }
 
     fn can_adopt(&self) -> bool {
@@ -100,21 +104,29 @@ impl Executor for FilesOnly {
         };
         let had_path = paths.current_target(&job.service.name).is_some();
         let path = paths.adopt(&job.service.name, &job.secrets_dir)?;
+        let programs = self.programs(job);
         if !had_path {
             // The worker removed the service's path at startup, because the path led to a task that was not adopted.
             // The new path leads to this task, so tell the host's programs to read the files again.
-            notify_of_new_task(job).await;
+            notify_of_new_task(&programs, job).await;
         }
         Ok(Box::new(FilesTask {
             job: job.clone(),
             lifetime: Lifetime::UntilStopped,
             path: Some(path),
             run_client: None,
+            programs,
         }))
     }
 }
 
 impl FilesOnly {
+    fn programs(&self, job: &Job) -> HostPrograms {
+        let engine = self.engine.as_ref().and_then(LocalEngine::client);
+        let path = self.service_paths_for(job).map(|paths| paths.base_dir().join(&job.service.name));
+        HostPrograms::new(job, engine.zip(path), self.stopped_units.clone())
+    }
+
     /// Returns the registry of stable per-service paths, if this task should get such a path. The temporary task of a
     /// `wardroom run` gets none.
     fn service_paths_for(&self, job: &Job) -> Option<&Arc<ServicePaths>> {
@@ -131,6 +143,7 @@ struct FilesTask {
     lifetime: Lifetime,
     path: Option<ServicePath>,
     run_client: Option<RunClient>,
+    programs: HostPrograms,
 }
 
 impl FilesTask {
@@ -158,22 +171,10 @@ fn restarted_units(run: &RunSpec) -> &[String] {
     run.reload.as_ref().map(Reload::restarted_units).unwrap_or_default()
 }
 
-/// Runs the service's reload hook, if it has one, which makes programs on the host read the job's files again.
-async fn run_reload_hook(job: &Job) -> Result<(), ReloadError> {
-    let Some(hook) = &job.run.reload else { return Ok(()) };
-    if let units @ [_, ..] = hook.restarted_units() {
-        return unit::restart(units, job).await;
-    }
-    match &hook.how {
-        Some(how) => reload::notify(how, job).await,
-        None => Ok(()),
-    }
-}
-
 /// Tells the host's programs that the service's path now points to the task of `job`, because they may still be using
 /// the directory of the previous task. A failure is only logged.
-async fn notify_of_new_task(job: &Job) {
-    if let Err(error) = run_reload_hook(job).await {
+async fn notify_of_new_task(programs: &HostPrograms, job: &Job) {
+    if let Err(error) = programs.run_hook(job).await {
         let error = error.to_string();
         tracing::warn!(
             service = job.service.name,
@@ -213,7 +214,7 @@ impl Running for FilesTask {
 
     async fn next_event(&mut self) -> WorkloadEvent {
         match &self.lifetime {
-            Lifetime::UntilStopped => std::future::pending().await,
+            Lifetime::UntilStopped => return WorkloadEvent::Programs(self.programs.next_health().await),
             Lifetime::UntilProcessExits(handle) => {
                 // An error also ends the task, because the exit of the process would no longer be noticed.
                 let _ = handle.readable().await;
@@ -222,6 +223,13 @@ impl Running for FilesTask {
         }
         self.lifetime = Lifetime::Ended;
         WorkloadEvent::Ended(Exit::with_code(0))
+    }
+
+    async fn prepare_change(&mut self, change: FileChange) -> Option<ProgramHealth> {
+        if !matches!(self.lifetime, Lifetime::UntilStopped) || !self.is_current() {
+            return None;
+        }
+        Some(self.programs.prepare_change(change).await)
     }
 
     fn has_unit_that_copies_files(&self) -> bool {
@@ -251,7 +259,7 @@ impl Running for FilesTask {
         if !restarted_units(&self.job.run).is_empty() && !self.is_current() {
             return Ok(());
         }
-        Ok(run_reload_hook(&self.job).await?)
+        Ok(self.programs.run_hook(&self.job).await?)
     }
 
     async fn signal(&mut self, _signal: &str) -> Result<(), ExecutorError> {
@@ -259,12 +267,15 @@ impl Running for FilesTask {
     }
 
     async fn stop(&mut self, _grace: Duration) -> Exit {
+        if self.is_current() {
+            self.programs.note_stopped_units().await;
+        }
         if let Err(error) = self.stop_unit_that_copies_files().await {
             let error = error.to_string();
             tracing::error!(task = %self.job.task, error, "a unit still runs with its copies of secrets");
         }
         if let Some(successor_dir) = self.release_path() {
-            notify_of_new_task(&Job { secrets_dir: successor_dir, ..self.job.clone() }).await;
+            notify_of_new_task(&self.programs, &Job { secrets_dir: successor_dir, ..self.job.clone() }).await;
         }
         Exit::with_code(0)
     }

@@ -7,6 +7,7 @@ mod container;
 mod error;
 mod files_only;
 mod health;
+mod host_programs;
 mod process;
 mod reload;
 pub mod reload_result;
@@ -20,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::watch;
+use wardroom_api::ProgramHealth;
 use wardroom_api::v1::{Executor as ExecutorKind, RunSpec};
 use wardroom_docker::sync::SwarmSync;
 
@@ -30,6 +32,7 @@ pub(crate) use container::{
 pub use container::{ContainerError, Containers, PullError};
 pub use error::ExecutorError;
 pub use files_only::{FilesOnly, HeldFiles};
+pub(crate) use host_programs::StoppedUnits;
 pub use process::{Processes, SignalError, SpawnError};
 pub use reload::{CommandError, PidfileError, ProcessGroup, ReloadError, host_command};
 pub(crate) use unit::stop_bound_units;
@@ -97,7 +100,21 @@ pub enum WorkloadEvent {
     Unknown(String),
     /// The state of the workload is known again, after an [`Self::Unknown`] event.
     KnownAgain,
+    /// The health of the host programs that use the task's files.
+    Programs(ProgramHealth),
     Ended(Exit),
+}
+
+/// A change of a task's files that is about to be made.
+#[derive(Clone, Copy)]
+pub struct FileChange {
+    /// How many files the task has now, or `None` if it has only just started.
+    pub count_before: Option<usize>,
+    pub count_after: usize,
+    /// Whether a file is taken away by a revocation, or because its lease has expired.
+    pub is_revocation: bool,
+    /// How long the programs must run afterwards.
+    pub monitor: Duration,
 }
 
 /// With user namespaces, the host's user id and group id to which root inside a container is mapped. Otherwise zero.
@@ -185,6 +202,12 @@ pub trait Running: Send {
                 return exit;
             }
         }
+    }
+
+    /// Notes the state of the host programs that use the files, and returns their health for the time of the change.
+    /// They are watched from the next [`Running::next_event`]. Returns `None` if the task has a program of its own.
+    async fn prepare_change(&mut self, _change: FileChange) -> Option<ProgramHealth> {
+        None
     }
 
     /// Whether a systemd unit copies the task's secret files when it starts, as with `LoadCredential=`.

@@ -23,7 +23,7 @@ use super::shim::SECRETS_DIR;
 use crate::output::read_tail;
 use crate::sandbox::HiddenDirectoryHint;
 
-const TIMEOUT: Duration = Duration::from_millis(RELOAD_TIMEOUT_MS);
+pub(super) const TIMEOUT: Duration = Duration::from_millis(RELOAD_TIMEOUT_MS);
 /// The `PATH` for commands that the worker runs on the host. They do not inherit the worker's environment.
 const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
@@ -103,7 +103,7 @@ fn signal_pidfile_process(path: &str, signal: &str) -> Result<(), PidfileError> 
 }
 
 /// Returns the process id at the start of a pidfile. It must be above 1, so that the init process is never signalled.
-fn parse_pidfile(text: &str) -> Option<Pid> {
+pub(super) fn parse_pidfile(text: &str) -> Option<Pid> {
     let pid: i32 = text.split_whitespace().next()?.parse().ok()?;
     if pid > 1 { Pid::from_raw(pid) } else { None }
 }

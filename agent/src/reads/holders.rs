@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
 use std::path::PathBuf;
+use std::time::Duration;
 
 use rustix::fs::{major, minor};
 use serde::{Deserialize, Serialize};
@@ -126,6 +127,46 @@ impl Holder {
             _ => "an unidentified program".to_owned(),
         }
     }
+}
+
+#[derive(Default)]
+pub(crate) struct HostReaders {
+    /// The systemd services in which a process was seen reading.
+    pub(crate) units: BTreeSet<String>,
+    /// The services that may have a value, such as those that started when systemd read it.
+    pub(crate) suspected_units: BTreeSet<String>,
+    /// The id and the age of the reader that has run the longest.
+    pub(crate) oldest: Option<(u32, Duration)>,
+}
+
+impl HostReaders {
+    pub(super) fn among<'a>(holders: impl Iterator<Item = &'a Holder> + Clone) -> Self {
+        let units = |is_seen: bool| {
+            let holders = holders.clone().filter(|holder| holder.reader.is_some() == is_seen);
+            holders
+                .filter_map(|holder| match &holder.scope {
+                    Scope::Unit(unit) if unit.is_service() => Some(unit.name()),
+                    _ => None,
+                })
+                .collect()
+        };
+        let oldest = oldest(holders.clone().filter_map(|holder| holder.reader));
+        Self { units: units(true), suspected_units: units(false), oldest }
+    }
+}
+
+/// The id and the age of the oldest process that `server` has forked while it started.
+pub(crate) fn oldest_worker(server: u32) -> Option<(u32, Duration)> {
+    const START: Ticks = 3_000;
+    let children = std::fs::read_to_string(format!("/proc/{server}/task/{server}/children")).ok()?;
+    let server = ProcFs::find(server)?;
+    let children = children.split_whitespace().filter_map(|pid| ProcFs::find(pid.parse().ok()?));
+    oldest(children.filter(|child| child.started < server.started + START && child.is_forked()))
+}
+
+fn oldest(processes: impl Iterator<Item = Process>) -> Option<(u32, Duration)> {
+    let oldest = processes.filter(|process| process.is_running()).min_by_key(|process| process.started)?;
+    Some((oldest.pid, Duration::from_millis(10 * ProcFs::default().now().saturating_sub(oldest.started))))
 }
 
 /// A process and its ancestors.

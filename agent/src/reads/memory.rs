@@ -24,7 +24,7 @@ use wardroom_api::v1::MemoryReceipt;
 use super::Opener;
 use super::container_settings::ContainerSearch;
 use super::entry::{Audience, Entry, MemoryCallback, Place};
-use super::holders::{Holder, Scope, Sighting, started_since};
+use super::holders::{Holder, HostReaders, Scope, Sighting, started_since};
 use super::processes::{ProcFs, ProcessTable, Ticks, boot_id};
 use super::survivors::oldest_survivor;
 use super::watched_files::FileId;
@@ -64,6 +64,8 @@ pub(super) enum Message {
     /// The task that began at this time has lost its process. The sender is dropped once any survivors are reported.
     ProcessEnded(String, Ticks, oneshot::Sender<()>),
     TaskEnded(String),
+    /// Asks for the readers of the files service with this name.
+    ListReaders(String, oneshot::Sender<HostReaders>),
     LostEvents,
     /// The worker is stopping. The sender is dropped once everything is reported and saved.
     Flush(oneshot::Sender<()>),
@@ -238,6 +240,9 @@ impl Memory {
                     self.remove_where(&place, |entry| !entry.audience.outlives_task() && entry.is_erased);
                 }
             }
+            Message::ListReaders(service, answer) => {
+                let _ = answer.send(self.readers_of(&service));
+            }
             Message::LostEvents => {
                 for entry in self.entries.values_mut().flatten().filter(|entry| !entry.is_erased) {
                     entry.holders.insert(entry.widest_scope().into());
@@ -267,6 +272,12 @@ impl Memory {
                 }
             });
         }
+    }
+
+    fn readers_of(&self, service: &str) -> HostReaders {
+        let places = self.entries.range((service.to_owned(), String::new())..);
+        let entries = places.take_while(|((owner, _), _)| owner == service).flat_map(|(_, entries)| entries);
+        HostReaders::among(entries.flat_map(|entry| &entry.holders))
     }
 
     fn keys_of(&self, task: &str) -> Vec<ReceiptKey> {

@@ -56,6 +56,7 @@ use self::container_settings::ContainerSearch;
 pub use self::entry::Audience;
 use self::entry::MemoryCallback;
 use self::event_thread::EventThread;
+pub(crate) use self::holders::{HostReaders, oldest_worker};
 use self::kernel_events::Events;
 use self::memory::{Memory, Message};
 pub(crate) use self::processes::boot_id;
@@ -208,6 +209,19 @@ impl TaskReads {
         self.readers.new_reader.notified().await;
     }
 
+    /// Waits until a file has been opened since the last call.
+    pub(crate) async fn wait_for_read(&self) {
+        self.readers.any_read.notified().await;
+    }
+
+    /// The running programs of the host that have read any version of the files of `service`.
+    pub(crate) async fn host_readers(&self, service: &str) -> HostReaders {
+        let Some(thread) = self.event_thread() else { return HostReaders::default() };
+        let (answer, readers) = tokio::sync::oneshot::channel();
+        thread.send_after_queued_reads(Message::ListReaders(service.to_owned(), answer));
+        readers.await.unwrap_or_default()
+    }
+
     /// Starts watching a file, and reports the status `initial` for the file and, if it is a template, for each secret
     /// in `inputs` that it contains. `handle` is `None` for a file that cannot be watched, such as a simulated one.
     fn watch(&self, file: &AssignedFile, inputs: &[AssignedFile], handle: Option<BorrowedFd<'_>>, initial: Reading) {
@@ -338,6 +352,7 @@ struct Readers {
     /// Whether a health check or an `exec` has ever been seen reading the files.
     sessions_read_files: AtomicBool,
     new_reader: Notify,
+    any_read: Notify,
 }
 
 /// Who has opened a file.

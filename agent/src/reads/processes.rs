@@ -27,6 +27,10 @@ impl Process {
         }
     }
 
+    pub(super) fn is_forked(self) -> bool {
+        read_stat(self.pid).is_some_and(|stat| stat.is_forked)
+    }
+
     /// The name of its program, without arguments, which may contain secrets.
     pub(super) fn command(self) -> String {
         std::fs::read_to_string(format!("/proc/{}/comm", self.pid)).unwrap_or_default().trim().to_owned()

@@ -57,7 +57,7 @@ impl Unit {
     /// Whether the unit's command is one of the [`CONTAINER_CLIENTS`]. systemd is asked once for each run of a unit.
     pub(super) fn starts_containers(&self) -> bool {
         static ANSWERS: Mutex<BTreeMap<Unit, bool>> = Mutex::new(BTreeMap::new());
-        if self.directory.extension().is_none_or(|kind| kind != "service") {
+        if !self.is_service() {
             return false;
         }
         let mut answers = ANSWERS.lock();
@@ -66,6 +66,10 @@ impl Unit {
             answers.insert(self.clone(), runs_container_client(&ask_systemd(&self.name())));
         }
         answers[self]
+    }
+
+    pub(super) fn is_service(&self) -> bool {
+        self.directory.extension().is_some_and(|kind| kind == "service")
     }
 
     pub(super) fn has_ended(&self) -> bool {

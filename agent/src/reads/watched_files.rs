@@ -146,6 +146,7 @@ impl WatchedFiles {
             // The file is no longer watched, so there is nothing to report.
             return Opening::New(Vec::new());
         };
+        readers.any_read.notify_one();
         let is_anonymous = opener == Opener::Unsure && reader.is_none();
         let mut is_new = false;
         let mut reports = Vec::new();

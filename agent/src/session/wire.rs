@@ -114,6 +114,8 @@ fn to_assigned_task(task: v1::TaskAssignment) -> AssignedTask {
         withdrawn: task.withdrawn.into_iter().map(to_file_key).collect(),
         credentials,
         swarm_values: task.swarm_values,
+        monitor_ms: task.monitor_ms,
+        loses_revoked_file: task.loses_revoked_file,
     }
 }
 

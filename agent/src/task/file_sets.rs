@@ -258,6 +258,10 @@ impl FileSets {
         visible_files.eq(expected_files)
     }
 
+    pub(super) fn published_count(&self) -> usize {
+        self.published.len()
+    }
+
     fn is_withheld(&self, file: &AssignedFile) -> bool {
         self.withheld.iter().any(|withheld| withheld.file == *file)
     }

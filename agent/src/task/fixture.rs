@@ -146,6 +146,8 @@ pub(super) fn wanted(desired: Desired, files: Vec<AssignedFile>) -> AssignedTask
         withdrawn: Vec::new(),
         credentials: None,
         swarm_values: Vec::new(),
+        monitor_ms: 0,
+        loses_revoked_file: false,
     }
 }
 

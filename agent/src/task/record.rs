@@ -201,6 +201,8 @@ impl Record {
             withdrawn: Vec::new(),
             credentials: None,
             swarm_values: Vec::new(),
+            monitor_ms: 0,
+            loses_revoked_file: false,
         }
     }
 }

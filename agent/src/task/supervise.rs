@@ -13,7 +13,7 @@ use super::context::TaskContext;
 use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
 use super::{Order, TaskEnd, WorkloadOutcome, sleep_until_due, task_report};
 use crate::assignments::{AssignedFile, AssignedTask, Desired};
-use crate::executor::{Executor, ExecutorError, Job, Running, WorkloadEvent};
+use crate::executor::{Executor, ExecutorError, FileChange, Job, Running, WorkloadEvent};
 
 /// The backoff for retrying a failed update of a task's files. The usual cause is a full tmpfs.
 ///
@@ -151,9 +151,11 @@ impl<'a> Supervisor<'a> {
                 self.context.reads.wait_for_new_reader().await;
                 sleep(RECORD_UPDATE_DELAY).await;
             };
+            let awaits_hook = self.job.run.reload.is_some() && self.pending.notification.is_some();
             let event = tokio::select! {
                 biased;
-                event = self.running.next_event() => event,
+                // The host's programs are not watched while their hook keeps failing.
+                event = self.running.next_event(), if !awaits_hook => event,
                 () = self.files.wait_for_order() => {
                     attempt = Attempt::First;
                     backoff.reset();
@@ -188,10 +190,17 @@ impl<'a> Supervisor<'a> {
         let asks_run = self.running.asks_run_for_reload_result();
         let has_reload_hook = self.job.run.reload.is_some() || asks_run;
         let had_pending_work = must_change_files || self.pending.notification.is_some();
-        if must_change_files && has_reload_hook && attempt == Attempt::First {
-            // Report "reloading" before reporting the new files as present. Otherwise the leader would see the files,
-            // and assume that the reload hook has already succeeded.
-            self.report_if_changed(TaskReport { message: TaskActivity::Reloading.to_string(), ..self.report.clone() });
+        if must_change_files || (self.last_sent_report.is_none() && had_pending_work) {
+            self.prepare_change(assignment, must_change_files).await;
+        }
+        if must_change_files && attempt == Attempt::First {
+            // Report this before the new files. Otherwise the leader would see the files, and assume that the reload
+            // hook has already succeeded, and that the programs work with them.
+            let mut report = self.report.clone();
+            if has_reload_hook {
+                report.message = TaskActivity::Reloading.to_string();
+            }
+            self.report_if_changed(report);
         }
 
         let has_updated_files = self.update_files(assignment, attempt).await;
@@ -214,7 +223,11 @@ impl<'a> Supervisor<'a> {
         // successful reload.
         let was_interrupted = self.pending.notification.is_some() && self.report.error.is_empty();
         if !was_interrupted {
-            self.report_if_changed(self.report.clone());
+            let mut report = self.report.clone();
+            if self.job.run.reload.is_some() && !self.problems.notification.is_empty() {
+                report.health.clone_from(&self.problems.notification);
+            }
+            self.report_if_changed(report);
         }
 
         self.files.send_remaining_receipts();
@@ -222,6 +235,18 @@ impl<'a> Supervisor<'a> {
             self.record.save(self.files, self.executor, &self.report, &self.pending.unsignalled);
         }
         is_up_to_date
+    }
+
+    async fn prepare_change(&mut self, assignment: &AssignedTask, must_change_files: bool) {
+        let change = FileChange {
+            count_before: must_change_files.then(|| self.files.sets().published_count()),
+            count_after: assignment.files.len(),
+            is_revocation: assignment.loses_revoked_file || !assignment.expired.is_empty(),
+            monitor: Duration::from_millis(assignment.monitor_ms),
+        };
+        if let Some(health) = self.running.prepare_change(change).await {
+            self.report.health = health.to_string();
+        }
     }
 
     /// Publishes the files of `assignment`, unless they are visible already, and schedules the workload's notification.
@@ -355,6 +380,7 @@ impl<'a> Supervisor<'a> {
                 self.report.health = "healthy".into();
             }
             WorkloadEvent::Failing(message) => self.report.health = message,
+            WorkloadEvent::Programs(health) => self.report.health = health.to_string(),
             WorkloadEvent::Unknown(message) => self.problems.unknown_state = message,
             WorkloadEvent::KnownAgain => self.problems.unknown_state.clear(),
         }

@@ -30,7 +30,7 @@ use tokio::sync::OnceCell;
 use tokio::time::{Duration, timeout};
 use wardroom_api::host_files::SWARM_MANAGER_FACT;
 use wardroom_api::v1::MountKind;
-use wardroom_docker::sync::{Owner, SwarmSync};
+use wardroom_docker::sync::{Owner, SwarmSync, TakeOver};
 use wardroom_engine::objects::{Info, Selinux};
 use wardroom_engine::{Engine as Docker, EngineError, LocalEngine, LocalEngineError};
 
@@ -59,7 +59,7 @@ enum OldContainers {
 
 /// The executor for containers.
 pub struct Containers {
-    engine: LocalEngine,
+    pub(crate) engine: LocalEngine,
     labels: Labels,
     /// The engine's description of itself. It is read at the first connection, after old containers were removed.
     info: OnceCell<Info>,
@@ -181,7 +181,7 @@ impl Executor for Containers {
     async fn connect_swarm(&self, job: &Job) -> Result<SwarmSync, ExecutorError> {
         let docker = self.engine.connect().await.map_err(ContainerError::Engine)?;
         let owner = Owner { cluster: self.labels.cluster.clone(), service: job.service.name.clone() };
-        Ok(SwarmSync::new(&docker, owner, job.run.take_over))
+        Ok(SwarmSync::new(&docker, owner, TakeOver::new(job.run.take_over, &job.service.labels)))
     }
 
     async fn start(&self, job: &Job, absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {

@@ -149,6 +149,7 @@ impl StateDir {
         delete_file(&self.dir.join(ENGINE_FILE))?;
         // The worker saves there who has read its files.
         delete_file(&self.dir.join("readers.json"))?;
+        delete_file(&self.dir.join("stopped-units.json"))?;
         Manifest::remove(&self.dir)
     }
 

@@ -1,0 +1,127 @@
+//! Reloads and watches the host programs that use the files of a task.
+//!
+//! `observe` asks systemd, the container engine and the kernel about them. `judge` derives their health from the
+//! answers, and `watch` decides when to ask. `unit_state` reads systemd's properties, and `stopped_units` remembers why
+//! a unit is stopped. This file runs the reload hook, for the units that should run.
+
+mod judge;
+mod observe;
+mod stopped_units;
+mod unit_state;
+mod watch;
+
+use std::path::PathBuf;
+
+use futures_util::StreamExt;
+use futures_util::stream::BoxStream;
+use parking_lot::Mutex;
+use wardroom_api::ProgramHealth;
+use wardroom_engine::Engine;
+
+use self::judge::Phase;
+use self::observe::{Observer, hook_units};
+use self::stopped_units::StopCause;
+pub(crate) use self::stopped_units::StoppedUnits;
+use self::unit_state::UnitState;
+use self::watch::Watch;
+use super::reload::{self, ReloadError};
+use super::{FileChange, Job, unit};
+
+pub(super) struct HostPrograms {
+    observer: Observer,
+    /// The mutex is never locked. It only lets a reference to this struct be held across an `await`.
+    health: Mutex<BoxStream<'static, ProgramHealth>>,
+}
+
+impl HostPrograms {
+    /// `containers` is the machine's engine, with the path that its containers mount to get the files.
+    pub(super) fn new(job: &Job, containers: Option<(Engine, PathBuf)>, stopped: StoppedUnits) -> Self {
+        let observer = Observer { job: job.clone(), containers, stopped };
+        Self { health: Watch::start(observer.clone(), None).into(), observer }
+    }
+
+    /// Waits until the programs' health changes. Can be cancelled without losing anything.
+    pub(super) async fn next_health(&mut self) -> ProgramHealth {
+        self.health.get_mut().next().await.expect("a watch never ends")
+    }
+
+    /// Finds the units that an operator has stopped. Call it before the worker stops any.
+    pub(super) async fn note_stopped_units(&self) {
+        let Observer { job, stopped, .. } = &self.observer;
+        for unit in hook_units(job) {
+            let cause = match (UnitState::phase_of(unit).await, stopped.get(job, unit)) {
+                (Some(Phase::Stopped), known) => known.unwrap_or(StopCause::Operator),
+                (phase, Some(revocation @ StopCause::Revocation(_))) if phase != Some(Phase::Running) => revocation,
+                _ => StopCause::Change,
+            };
+            stopped.set(job, unit, cause);
+        }
+    }
+
+    pub(super) async fn prepare_change(&mut self, change: FileChange) -> ProgramHealth {
+        let Observer { job, stopped, .. } = &self.observer;
+        if change.count_before.is_some() {
+            self.note_stopped_units().await;
+        }
+        let (before, after) = (change.count_before.unwrap_or(change.count_after), change.count_after);
+        for unit in hook_units(job) {
+            let cause = match stopped.get(job, unit) {
+                Some(StopCause::Change) if change.is_revocation && after < before => StopCause::Revocation(before),
+                Some(StopCause::Revocation(needed)) if after >= needed => StopCause::Change,
+                _ => continue,
+            };
+            stopped.set(job, unit, cause);
+        }
+
+        let trial = self.observer.begin_trial(change).await;
+        let health = if trial.is_some() { ProgramHealth::Monitored } else { ProgramHealth::NotWatched };
+        self.health = Watch::start(self.observer.clone(), trial).into();
+        health
+    }
+
+    /// Runs the service's reload hook, if it has one, which makes the programs read the files of `job`.
+    pub(super) async fn run_hook(&self, job: &Job) -> Result<(), ReloadError> {
+        let Some(hook) = &job.run.reload else { return Ok(()) };
+        if let ([], Some(how)) = (hook_units(job), &hook.how) {
+            return reload::notify(how, job).await;
+        }
+
+        let stopped = &self.observer.stopped;
+        let (mut to_reload, mut to_restart) = (Vec::new(), hook.restarted_units().to_vec());
+        for unit in hook.reloaded_units() {
+            let state = UnitState::of(unit).await;
+            match state.as_ref().map(UnitState::phase) {
+                Some(Phase::Running | Phase::Finished) | None => to_reload.push(unit.clone()),
+                // A unit that a bad value has crashed cannot be reloaded, and one that is bound to the files has
+                // stopped with the daemon.
+                _ if stopped.get(job, unit).is_some() || state.is_some_and(|state| state.starts_with_files()) => {
+                    to_restart.push(unit.clone());
+                }
+                _ => stopped.set(job, unit, StopCause::Operator),
+            }
+        }
+        for unit in &to_restart {
+            match stopped.get(job, unit) {
+                // At boot, systemd starts it without its file.
+                Some(StopCause::Revocation(_)) => unit::stop(unit, job).await?,
+                Some(StopCause::Operator | StopCause::Disabled)
+                    if UnitState::phase_of(unit).await != Some(Phase::Stopped) =>
+                {
+                    stopped.set(job, unit, None)
+                }
+                _ => {}
+            }
+        }
+        to_restart.retain(|unit| !stopped.stays_stopped(job, unit));
+        for unit in &to_restart {
+            stopped.set(job, unit, StopCause::Change);
+        }
+        if !to_restart.is_empty() {
+            unit::restart(&to_restart, job).await?;
+        }
+        if !to_reload.is_empty() {
+            reload::systemctl("reload", &to_reload, job, reload::TIMEOUT).await?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,153 @@
+//! Finds the programs that use a task's files, and asks for their state: the units or the process that the reload hook
+//! names, the containers that mount the files, and the units and processes that have read them.
+
+use std::path::{Path, PathBuf};
+
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::time::timeout;
+use wardroom_api::v1::reload::How;
+use wardroom_engine::{Engine, EngineError};
+
+use super::judge::{Observation, Phase, Program, Sample, Trial};
+use super::stopped_units::StoppedUnits;
+use super::unit_state::{UnitState, ask_systemd};
+use crate::executor::reload::parse_pidfile;
+use crate::executor::{FileChange, Job};
+use crate::reads::{oldest_worker, process_start_time};
+
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
+/// The exit codes of containers that SIGKILL or SIGTERM has stopped.
+const STOP_CODES: [u32; 2] = [137, 143];
+
+pub(super) fn hook_units(job: &Job) -> &[String] {
+    match &job.run.reload {
+        Some(hook) if hook.restarted_units().is_empty() => hook.reloaded_units(),
+        Some(hook) => hook.restarted_units(),
+        None => &[],
+    }
+}
+
+#[derive(Clone)]
+pub(super) struct Observer {
+    pub(super) job: Job,
+    pub(super) containers: Option<(Engine, PathBuf)>,
+    pub(super) stopped: StoppedUnits,
+}
+
+impl Observer {
+    /// Returns `None` if the change has no program to harm. A revocation is never undone, and must not wait for this.
+    pub(super) async fn begin_trial(&self, change: FileChange) -> Option<Trial> {
+        if change.is_revocation && change.count_before > Some(change.count_after) {
+            return None;
+        }
+        let before = self.observe(&Observation::default()).await.unwrap_or_default();
+        let has_hook = self.job.run.reload.is_some();
+        (has_hook || before.has_running_program() || before.oldest_reader.is_some())
+            .then(|| Trial::new(before, change.monitor, has_hook))
+    }
+
+    /// Returns `None` if an answer is missing. The units of `earlier` are included, even if they have ended since.
+    pub(super) async fn observe(&self, earlier: &Observation) -> Option<Observation> {
+        timeout(ANSWER_TIMEOUT, self.ask(earlier)).await.ok()?.ok()
+    }
+
+    async fn ask(&self, earlier: &Observation) -> Result<Observation, EngineError> {
+        let job = &self.job;
+        let mut readers = job.reads.host_readers(&job.service.name).await;
+        let mut found = Observation { oldest_reader: readers.oldest, ..Observation::default() };
+        readers.units.extend(earlier.programs.keys().filter_map(|program| match program {
+            Program::Reader(unit) => Some(unit.clone()),
+            _ => None,
+        }));
+
+        for unit in hook_units(job) {
+            let Some(state) = UnitState::of(unit).await else { continue };
+            readers.units.remove(state.get("Id"));
+            readers.suspected_units.remove(state.get("Id"));
+            let must_run = !self.stopped.stays_stopped(job, unit) && !state.was_told_to_stop();
+            let mut sample = Sample { must_run, ..state.sample() };
+            if !must_run && sample.phase != Phase::Running {
+                sample.phase = Phase::Stopped;
+            }
+            found.programs.insert(Program::Unit(unit.clone()), sample);
+        }
+        for unit in readers.suspected_units {
+            if !readers.units.contains(&unit) && is_tied_to(&unit, job).await {
+                readers.units.insert(unit);
+            }
+        }
+        for unit in readers.units {
+            // Units such as cron and ssh only start other programs, whose health they do not share.
+            if let Some(state) = UnitState::of(&unit).await.filter(|state| state.get("KillMode") != "process") {
+                found.programs.insert(Program::Reader(unit), state.sample());
+            }
+        }
+        if let Some(How::Pidfile(file)) = job.run.reload.as_ref().and_then(|hook| hook.how.as_ref()) {
+            found.programs.insert(Program::Pidfile(file.path.clone()), pidfile_sample(&file.path));
+        }
+        if let Some((engine, path)) = &self.containers {
+            match add_containers(engine, path, &mut found).await {
+                // This machine may have no engine.
+                Ok(()) | Err(EngineError::Connect { .. }) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        for (program, sample) in &found.programs {
+            found.oldest_workers.extend(oldest_worker(sample.pid).map(|worker| (program.clone(), worker)));
+        }
+        Ok(found)
+    }
+}
+
+/// Whether the reload command names the unit, or the unit names the service's files.
+async fn is_tied_to(unit: &str, job: &Job) -> bool {
+    if let Some(How::Command(command)) = job.run.reload.as_ref().and_then(|hook| hook.how.as_ref())
+        && command.words.iter().any(|word| word.trim_end_matches(".service") == unit.trim_end_matches(".service"))
+    {
+        return true;
+    }
+    let (name, text) = (&job.service.name, ask_systemd(&["cat", "--", unit]).await.unwrap_or_default());
+    text.contains(&format!("files/{name}/")) || text.contains(&format!("wardroom-files@{name}.service"))
+}
+
+fn pidfile_sample(path: &str) -> Sample {
+    let pid = parse_pidfile(&std::fs::read_to_string(path).unwrap_or_default());
+    let pid = pid.map(|pid| pid.as_raw_nonzero().get().unsigned_abs()).filter(|pid| process_start_time(*pid).is_some());
+    let phase = if pid.is_some() { Phase::Running } else { Phase::Stopped };
+    Sample { phase, pid: pid.unwrap_or(0), must_run: true, ..Sample::default() }
+}
+
+async fn add_containers(engine: &Engine, path: &Path, found: &mut Observation) -> Result<(), EngineError> {
+    for listed in engine.get("/containers/json?all=1").await?.as_array().into_iter().flatten() {
+        let mut sources = listed["Mounts"].as_array().into_iter().flatten().map(|mount| text(&mount["Source"]));
+        if !sources.any(|source| Path::new(source).starts_with(path)) {
+            continue;
+        }
+        let container = engine.get(&format!("/containers/{}/json", text(&listed["Id"]))).await?;
+        let name = text(&container["Name"]).trim_start_matches('/').to_owned();
+        found.programs.insert(Program::Container(name), container_sample(&container));
+    }
+    Ok(())
+}
+
+fn container_sample(container: &Value) -> Sample {
+    let number = |value: &Value| value.as_u64().and_then(|number| u32::try_from(number).ok()).unwrap_or(0);
+    let state = &container["State"];
+    let code = number(&state["ExitCode"]);
+    let phase = match text(&state["Status"]) {
+        "running" if state["Health"]["Status"] == "unhealthy" => Phase::Failed("is unhealthy".to_owned()),
+        "running" => Phase::Running,
+        status if status == "restarting" || (code != 0 && !STOP_CODES.contains(&code)) => {
+            Phase::Failed(format!("has exited with code {code}"))
+        }
+        _ => Phase::Stopped,
+    };
+    let (pid, restarts) = (number(&state["Pid"]), number(&container["RestartCount"]));
+    Sample { phase, pid, restarts, run: text(&state["StartedAt"]).to_owned(), must_run: false }
+}
+
+fn text(value: &Value) -> &str {
+    value.as_str().unwrap_or_default()
+}

@@ -1,0 +1,70 @@
+//! Remembers why units are stopped, so that the worker starts only those that it has stopped itself.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
+
+use crate::executor::Job;
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum StopCause {
+    /// The worker has stopped the unit for a change of its files, or the change may make it exit.
+    Change,
+    Operator,
+    /// An operator has stopped the unit, and systemd does not start it at boot.
+    Disabled,
+    /// The unit stays stopped until its task has this many files again.
+    Revocation(usize),
+}
+
+impl StopCause {
+    fn outlives_worker(self) -> bool {
+        matches!(self, Self::Disabled | Self::Revocation(_))
+    }
+}
+
+/// The causes are kept by `SERVICE_ID/UNIT`, so that a new task leaves the same units stopped.
+#[derive(Clone, Default)]
+pub(crate) struct StoppedUnits {
+    causes: Arc<Mutex<BTreeMap<String, StopCause>>>,
+    path: Option<PathBuf>,
+}
+
+impl StoppedUnits {
+    pub(crate) fn load(path: Option<PathBuf>) -> Self {
+        let saved = path.as_ref().and_then(|path| serde_json::from_slice(&std::fs::read(path).ok()?).ok());
+        Self { causes: Arc::new(Mutex::new(saved.unwrap_or_default())), path }
+    }
+
+    pub(super) fn get(&self, job: &Job, unit: &str) -> Option<StopCause> {
+        self.causes.lock().get(&key(job, unit)).copied()
+    }
+
+    pub(super) fn stays_stopped(&self, job: &Job, unit: &str) -> bool {
+        self.get(job, unit).is_some_and(|cause| cause != StopCause::Change)
+    }
+
+    pub(super) fn set(&self, job: &Job, unit: &str, cause: impl Into<Option<StopCause>>) {
+        let (new, mut causes) = (cause.into(), self.causes.lock());
+        let old = match new {
+            Some(cause) => causes.insert(key(job, unit), cause),
+            None => causes.remove(&key(job, unit)),
+        };
+        if let Some(path) = &self.path
+            && old != new
+            && old.into_iter().chain(new).any(StopCause::outlives_worker)
+        {
+            let saved: BTreeMap<_, _> = causes.iter().filter(|(_, cause)| cause.outlives_worker()).collect();
+            if let Err(error) = std::fs::write(path, serde_json::to_vec(&saved).unwrap_or_default()) {
+                tracing::warn!(%error, unit, "after a restart, this worker will not know why the unit is stopped");
+            }
+        }
+    }
+}
+
+fn key(job: &Job, unit: &str) -> String {
+    format!("{}/{unit}", job.service.id)
+}

@@ -1,0 +1,82 @@
+//! Asks systemd about a unit, and interprets its answer.
+
+use std::process::Stdio;
+use std::time::Duration;
+
+use tokio::time::timeout;
+
+use super::judge::{Phase, Sample};
+use crate::executor::reload::host_command;
+
+pub(super) async fn ask_systemd(arguments: &[&str]) -> Option<String> {
+    let output = host_command("systemctl").args(arguments).stdout(Stdio::piped()).output();
+    let output = timeout(Duration::from_secs(10), output).await.ok()?.ok()?;
+    Some(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// The properties of a unit, as `systemctl show` prints them.
+pub(super) struct UnitState(String);
+
+impl UnitState {
+    /// Returns `None` if there is no such unit, or no systemd that answers.
+    pub(super) async fn of(unit: &str) -> Option<Self> {
+        let state = Self(ask_systemd(&["show", "--", unit]).await?);
+        matches!(state.get("LoadState"), "loaded" | "masked").then_some(state)
+    }
+
+    pub(super) async fn phase_of(unit: &str) -> Option<Phase> {
+        Some(Self::of(unit).await?.phase())
+    }
+
+    pub(super) fn get(&self, property: &str) -> &str {
+        self.0.lines().find_map(|line| line.strip_prefix(property)?.strip_prefix('=')).unwrap_or_default()
+    }
+
+    fn number(&self, property: &str) -> u32 {
+        self.get(property).parse().unwrap_or(0)
+    }
+
+    /// Whether systemd would start the unit at boot, as soon as its files are there.
+    pub(super) fn starts_with_files(&self) -> bool {
+        self.get("BindsTo").contains("wardroom-files@") && self.get("UnitFileState") == "enabled"
+    }
+
+    /// Whether the unit has stopped on request, and not because its program has exited.
+    pub(super) fn was_told_to_stop(&self) -> bool {
+        let time = |event: &str| self.get(&format!("{event}TimestampMonotonic")).parse::<u64>().unwrap_or(0);
+        let stopped_first = time("ExecMainStart") < time("ActiveExit")
+            && (time("ActiveExit") < time("ExecMainExit") || self.number("MainPID") != 0);
+        match self.get("ActiveState") {
+            // systemd forgets the times of a unit that is neither running nor enabled.
+            "inactive" => stopped_first || self.get("Restart") == "always",
+            "deactivating" | "failed" => {
+                stopped_first && matches!(self.get("Result"), "success" | "exit-code" | "timeout")
+            }
+            _ => false,
+        }
+    }
+
+    pub(super) fn phase(&self) -> Phase {
+        let status = self.number("ExecMainStatus");
+        let failure = || {
+            Phase::Failed(match self.get("Result") {
+                "exit-code" | "success" => format!("has exited with code {status}"),
+                result => format!("has failed ({result})"),
+            })
+        };
+        match (self.get("ActiveState"), self.get("SubState")) {
+            (_, detail) if detail.contains("auto-restart") => failure(),
+            _ if self.was_told_to_stop() => Phase::Stopped,
+            ("failed" | "deactivating", _) if self.get("Result") != "success" => failure(),
+            (_, "exited") => Phase::Finished,
+            _ if self.get("Type") == "oneshot" && self.get("RemainAfterExit") == "no" => Phase::Finished,
+            ("inactive" | "deactivating" | "failed", _) => Phase::Stopped,
+            _ => Phase::Running,
+        }
+    }
+
+    pub(super) fn sample(&self) -> Sample {
+        let (pid, restarts) = (self.number("MainPID"), self.number("NRestarts"));
+        Sample { phase: self.phase(), pid, restarts, run: self.get("InvocationID").to_owned(), must_run: false }
+    }
+}

@@ -1,0 +1,134 @@
+//! Decides when to observe host programs: often during a trial, and later only after an exit, a read or a failure.
+
+use std::time::Duration;
+
+use futures_util::StreamExt;
+use futures_util::stream::{BoxStream, FuturesUnordered, unfold};
+use rustix::process::Pid;
+use tokio::time::{Instant, sleep};
+use wardroom_api::ProgramHealth;
+
+use super::judge::{Observation, Phase, Program, Trial};
+use super::observe::Observer;
+use super::stopped_units::StopCause;
+use super::unit_state::{UnitState, ask_systemd};
+use crate::executor::process::exit_handle;
+
+const TRIAL_INTERVAL: Duration = Duration::from_millis(250);
+/// The time for systemd or the engine to notice an exit, and for a new reader to show that it stays.
+const EVENT_DELAY: Duration = Duration::from_secs(2);
+/// A failure is reported for at least this long, so that a restart loop does not look healthy in between.
+const FAILURE_INTERVAL: Duration = Duration::from_secs(10);
+
+pub(super) struct Watch {
+    observer: Observer,
+    trial: Option<Trial>,
+    first: Option<Observation>,
+    last: Observation,
+    health: Option<ProgramHealth>,
+}
+
+impl Watch {
+    /// Returns the changes of the programs' health. The time of the trial runs from the first poll.
+    pub(super) fn start(observer: Observer, trial: Option<Trial>) -> BoxStream<'static, ProgramHealth> {
+        let first = trial.as_ref().map(|trial| trial.before.clone());
+        let watch = Self { observer, trial, last: first.clone().unwrap_or_default(), first, health: None };
+        unfold(watch, async |mut watch| {
+            let health = match watch.trial.take() {
+                Some(trial) => watch.run_trial(trial).await,
+                None => watch.next_change().await,
+            };
+            watch.health = Some(health.clone());
+            Some((health, watch))
+        })
+        .boxed()
+    }
+
+    async fn run_trial(&mut self, mut trial: Trial) -> ProgramHealth {
+        let began = Instant::now();
+        loop {
+            let elapsed = began.elapsed();
+            match self.observer.observe(&self.last).await {
+                Some(now) => {
+                    let last = std::mem::replace(&mut self.last, now);
+                    if let Some(health) = trial.judge(&last, &self.last, elapsed) {
+                        if !health.is_failure() {
+                            self.note_stop_causes().await;
+                        }
+                        return health;
+                    }
+                }
+                None if elapsed > trial.time_limit() => return ProgramHealth::NotWatched,
+                None => {}
+            }
+            sleep((elapsed / 10).clamp(TRIAL_INTERVAL, EVENT_DELAY)).await;
+        }
+    }
+
+    async fn next_change(&mut self) -> ProgramHealth {
+        loop {
+            match &self.health {
+                Some(ProgramHealth::Failed(_)) => sleep(FAILURE_INTERVAL).await,
+                Some(health) => {
+                    self.wait_for_event(health).await;
+                    sleep(EVENT_DELAY).await;
+                }
+                None => {}
+            }
+            let health = self.check().await.unwrap_or(ProgramHealth::NotWatched);
+            if self.health.as_ref() != Some(&health) {
+                return health;
+            }
+        }
+    }
+
+    async fn check(&mut self) -> Option<ProgramHealth> {
+        let now = self.observer.observe(&self.last).await?;
+        let crash = now.find_crash(self.first.get_or_insert_with(|| now.clone()), &self.last);
+        self.last = now;
+        self.note_stop_causes().await;
+        Some(crash.map_or_else(|| self.last.health(EVENT_DELAY), ProgramHealth::Failed))
+    }
+
+    /// From now on, a unit that is found stopped was stopped by an operator, unless it has already exited by itself.
+    async fn note_stop_causes(&self) {
+        let Observer { job, stopped, .. } = &self.observer;
+        for (program, sample) in &self.last.programs {
+            let Program::Unit(unit) = program else { continue };
+            let cause = match stopped.get(job, unit) {
+                _ if sample.phase != Phase::Stopped => None,
+                Some(StopCause::Change) if sample.must_run => continue,
+                Some(StopCause::Revocation(_)) => continue,
+                _ => is_disabled(unit).await.then_some(StopCause::Disabled),
+            };
+            stopped.set(job, unit, cause);
+        }
+    }
+
+    /// Waits until a running program exits or, if none runs, until a file is read.
+    async fn wait_for_event(&self, health: &ProgramHealth) {
+        let programs = self.last.programs.values().map(|sample| sample.pid);
+        let pids = programs.chain(self.last.oldest_reader.map(|(pid, _)| pid));
+        let pids: Vec<Pid> = pids.filter_map(|pid| Pid::from_raw(pid.try_into().ok()?)).collect();
+        let mut exits: FuturesUnordered<_> = pids.into_iter().map(wait_for_exit).collect();
+        let awaits_reader = *health != ProgramHealth::Running || exits.is_empty();
+        tokio::select! {
+            biased;
+            Some(()) = exits.next() => {}
+            () = self.observer.job.reads.wait_for_read(), if awaits_reader => {}
+        }
+    }
+}
+
+async fn wait_for_exit(pid: Pid) {
+    // This fails if the process has already exited.
+    if let Ok(handle) = exit_handle(pid) {
+        let _ = handle.readable().await;
+    }
+}
+
+/// Whether a stopped unit should stay so after a reboot. It should not if the shutdown has stopped it.
+async fn is_disabled(unit: &str) -> bool {
+    UnitState::of(unit).await.is_some_and(|state| matches!(state.get("UnitFileState"), "disabled" | "masked"))
+        && ask_systemd(&["is-system-running"]).await.is_some_and(|state| state.trim() != "stopping")
+}
