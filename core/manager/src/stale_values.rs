@@ -6,9 +6,11 @@
 
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use wardroom_state::model::secret::VersionState;
-use wardroom_state::model::service::{Executor, OnChange, RestartCondition, Service};
+use wardroom_state::model::service::{Executor, OnChange, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use wardroom_state::{Feature, State};
+
+use crate::wire::runs_once;
 
 /// How long a worker may need to erase a replaced file, and to prove that no program has its value.
 pub(crate) const PROOF_DELAY_MS: i64 = 2_000;
@@ -86,10 +88,7 @@ fn find_version_in_use(
 /// This applies only to files with `on-change=auto`. It also covers the templates that include the file's value.
 pub(crate) fn may_use_old_value(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
     let is_replaceable = !service.spec.one_off && service.spec.run.executor != Executor::Files;
-    // A task that runs once proves by its end that it is done with a credential, which keeps working until then.
-    let may_finish = service.spec.restart.condition == RestartCondition::None
-        && state.has_working_credential(&file.secret, file.version);
-    if !is_replaceable || may_finish {
+    if !is_replaceable || runs_once(&service.spec) {
         return false;
     }
     let files_with_value = state.file_and_copies_in_templates(task, file);

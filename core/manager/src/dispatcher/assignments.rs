@@ -8,6 +8,7 @@ use wardroom_state::command::Receipt;
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState};
 use wardroom_state::model::ids::{NodeId, SecretId, TaskId, VersionId};
 use wardroom_state::model::secret::EncryptedValue;
+use wardroom_state::model::service::Executor;
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::context::wakeups::ChangedTasks;
@@ -113,6 +114,7 @@ fn is_still_assigned(state: &State, task: &Task) -> bool {
 fn task_assignment(state: &State, task: &Task) -> v1::TaskAssignment {
     let service = state.services().get(&task.service);
     let spec = service.map(|service| &service.spec);
+    let files_service = spec.filter(|spec| spec.run.executor == Executor::Files);
     // An ended task is never started again under the same id, whatever its last desired state was.
     let desired = if task.status.state.is_final() { task.desired.max(TaskState::Shutdown) } else { task.desired };
     v1::TaskAssignment {
@@ -127,6 +129,9 @@ fn task_assignment(state: &State, task: &Task) -> v1::TaskAssignment {
         service_labels: spec.map(|spec| spec.labels.clone()).unwrap_or_default(),
         slot: task.slot,
         withdrawn: withdrawn_files(state, task),
+        monitor_ms: files_service.map_or(0, |spec| spec.update.monitor_ms),
+        loses_revoked_file: files_service.is_some_and(|spec| spec.run.reload.is_some())
+            && state.files_being_removed(task).any(|key| state.version_with_value(&key.secret, key.version).is_none()),
         swarm_values: match spec {
             Some(spec) if state.syncs_swarm(task) => wire::assigned_swarm_values(state, &spec.name),
             _ => Vec::new(),

@@ -8,6 +8,7 @@ use wardroom_state::model::task::{Task, TaskState};
 
 use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::reconcile::slots::{ServiceSlot, has_failed, has_failed_version};
+use crate::wire::runs_once;
 
 /// The restart delay doubles up to this limit. A task that has run for this long resets the delay.
 const BACKOFF_MAX_MS: u64 = 60_000;
@@ -45,7 +46,9 @@ impl RolloutQueue<'_> {
         // The restart policy is meant for programs that exit on their own. So start a new task at once if the service's
         // spec has changed, if the task failed with a secret version that has since been rolled back, or if the task
         // was stopped.
-        let failed_before_rollback = has_failed(last_task) && has_failed_version(self.state, last_task);
+        let failed_before_rollback = has_failed(last_task)
+            && has_failed_version(self.state, last_task)
+            && (last_task.status.running_since_ms == 0 || !runs_once(&service.spec));
         let was_stopped = last_task.desired.is_final() || !ended_by_itself(last_task);
         if !ran_current_spec || failed_before_rollback || was_stopped {
             return Restart::Now;

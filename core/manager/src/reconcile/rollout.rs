@@ -5,13 +5,14 @@
 use wardroom_state::State;
 use wardroom_state::model::ids::TaskId;
 use wardroom_state::model::secret::VersionState;
-use wardroom_state::model::service::{RollOrder, RollSettings, UpdateState};
+use wardroom_state::model::service::{FailureAction, RollOrder, RollSettings, UpdateState};
 use wardroom_state::model::task::{Task, TaskState};
 
 use crate::placement::Usage;
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
+use crate::reconcile::settled::{is_healthy, program_failure};
 use crate::reconcile::slots::{GLOBAL_SLOT, ServiceSlot, has_ended_early, has_failed_version, most_advanced};
 use crate::stale_values::uses_failed_version;
 use crate::worklist::Scope;
@@ -56,7 +57,7 @@ impl<'a> TaskChanges<'a, '_> {
     }
 
     /// Picks the next tasks to update or replace, as many as the service's parallelism setting allows, and starts
-    /// changing them. Tasks that are not running go first, because changing them does not reduce the service's
+    /// changing them. Tasks that are not healthy go first, because changing them does not reduce the service's
     /// capacity.
     fn change_next_tasks(&mut self, queue: &RolloutQueue<'a>) {
         let rollout = Rollout::current(queue);
@@ -79,7 +80,10 @@ impl<'a> TaskChanges<'a, '_> {
             }
         }
 
-        pending_tasks.sort_by_key(|task| (task.status.state == TaskState::Running, task.slot, &task.id));
+        pending_tasks.sort_by_cached_key(|task| {
+            let hostname = task.node.as_ref().and_then(|id| queue.state.nodes().get(id)).map(|node| &node.hostname);
+            (task.status.state == TaskState::Running, is_healthy(queue.state, task), task.slot, hostname, &task.id)
+        });
         for task in pending_tasks.into_iter().take(parallelism.saturating_sub(busy_slots)) {
             self.change_task(queue, rollout.settings.order, task);
         }
@@ -147,7 +151,7 @@ impl<'a> TaskChanges<'a, '_> {
 
 /// Whether the rollout may change `task` now.
 ///
-/// Changing only its files is always allowed. A one-off task (a single run of a program) is never replaced. While the
+/// Changing only its files is usually allowed. A one-off task (a single run of a program) is never replaced. While the
 /// service's update is paused, a task is replaced only if a secret version that was rolled back is among its files, or
 /// is still used by its program.
 fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
@@ -159,7 +163,7 @@ fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
         true
     };
     // A task that is not outdated keeps running, and only gets other files.
-    may_be_replaced || !queue.is_outdated(task)
+    may_be_replaced || !(queue.is_outdated(task) || queue.is_held_by_paused_update(task))
 }
 
 /// How far a rollout has got with one replica (slot) of the service. Times are in Unix milliseconds.
@@ -200,6 +204,12 @@ pub(crate) struct Rollout {
 }
 
 impl Rollout {
+    /// Whether the next machine gets the change although a host program has failed with it.
+    fn goes_on_after_failure(&self) -> bool {
+        let allows_failures = self.settings.on_failure == FailureAction::Continue || self.settings.max_failure_ppm > 0;
+        self.reverts_failed_version || (self.moves_on_while_monitoring && allows_failures)
+    }
+
     /// Works out which rollout the service is in, and which settings apply. Going back from a failed secret version
     /// takes priority over a running update.
     pub(crate) fn current(queue: &RolloutQueue<'_>) -> Self {
@@ -297,7 +307,8 @@ fn progress_of_changed_task<'a>(
         // reverted, a task that has no node yet could keep the other tasks on that version indefinitely. Report it as
         // failed, so that the rollout moves on.
         let delays_revert = rollout.reverts_failed_version && task.node.is_none();
-        if has_rollout_failure(queue, rollout, slot) || delays_revert {
+        let is_tolerated = rollout.goes_on_after_failure() && program_failure(queue.state, task).is_some();
+        if has_rollout_failure(queue, rollout, slot) || delays_revert || is_tolerated {
             return SlotProgress::Failed;
         }
         return SlotProgress::InProgress;

@@ -17,9 +17,10 @@ use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState, Upda
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::placement::must_move_for_new_constraints;
-use crate::reconcile::settled::{has_health_check, needs_monitoring};
+use crate::reconcile::settled::{has_health_check, has_reload_hook, needs_monitoring};
 use crate::reconcile::slots::is_failed_version;
 use crate::stale_values::replace_at_ms;
+use crate::wire::runs_once;
 
 /// Decides in which order the pending changes of one service reach its tasks, and so which secret files each task
 /// should have right now.
@@ -30,6 +31,8 @@ pub(crate) struct RolloutQueue<'a> {
     pub(crate) state: &'a State,
     pub(crate) service: &'a Service,
     pub(crate) now_ms: i64,
+    /// Whether the tasks run once. They get new files in place, whatever their grants ask for.
+    runs_once: bool,
     /// For each secret whose rotation has to wait at this service, the number of the previous version. New tasks get
     /// that version in the meantime.
     versions_while_held_back: BTreeMap<&'a SecretId, u32>,
@@ -47,6 +50,7 @@ impl<'a> RolloutQueue<'a> {
             state,
             service,
             now_ms,
+            runs_once: runs_once(&service.spec),
             versions_while_held_back: BTreeMap::new(),
             secrets_with_failing_old_version: BTreeSet::new(),
             wait_reasons: BTreeMap::new(),
@@ -267,6 +271,15 @@ impl<'a> RolloutQueue<'a> {
             || self.missed_read_deadline(task)
     }
 
+    /// Whether the task keeps its files, because the update that grants other secrets is paused. The reload hook may
+    /// have failed with them on another machine.
+    pub(crate) fn is_held_by_paused_update(&self, task: &Task) -> bool {
+        let grant = |file: &SecretFile| (file.target.clone(), file.secret.clone());
+        self.service.is_paused()
+            && has_reload_hook(self.service)
+            && task.files.iter().map(grant).ne(self.files_without_restart(task).iter().map(grant))
+    }
+
     fn has_older_generation(&self, task: &Task) -> bool {
         task.generation != self.service.generation
     }
@@ -280,8 +293,17 @@ impl<'a> RolloutQueue<'a> {
     /// Whether the task has to be replaced to get the secret files that it should have, for example because a changed
     /// file has `on-change=restart`.
     pub(crate) fn files_require_restart(&self, task: &Task) -> bool {
+        if self.runs_once && !self.service.spec.one_off {
+            return false;
+        }
         let desired_files = self.desired_files(task);
         for desired in &desired_files {
+            // No receipt shows when a new owner or mode has been applied, so only a new task can be waited for.
+            let has_other_access =
+                |file: &SecretFile| (file.uid, file.gid, file.mode) != (desired.uid, desired.gid, desired.mode);
+            if has_reload_hook(self.service) && task.file_at(&desired.target).is_some_and(has_other_access) {
+                return true;
+            }
             if restarts_on_change(desired) && !task.files.contains(desired) {
                 return true;
             }
@@ -349,7 +371,7 @@ impl<'a> RolloutQueue<'a> {
     fn file_until_restart(&self, task: &Task, desired: SecretFile) -> Option<SecretFile> {
         let current = task.file_at(&desired.target);
         let is_same_value = current.is_some_and(|file| file.version_id == desired.version_id);
-        if is_same_value || self.service.spec.one_off {
+        if is_same_value || self.service.spec.one_off || self.runs_once {
             return Some(desired);
         }
         let template_restarts = self.state.insertions(task, &desired).iter().any(restarts_on_change);
@@ -359,12 +381,15 @@ impl<'a> RolloutQueue<'a> {
     /// Returns the secret files that the task would have after the changes that need not wait for a rolling update.
     ///
     /// Those changes are adding or removing a file, reverting a version that was rolled back, and switching to a new
-    /// version that cannot make the task fail at once.
+    /// version that cannot make the task fail at once. If the service has a reload hook, every change waits.
     pub(crate) fn files_after_immediate_changes(&self, task: &Task) -> Vec<SecretFile> {
         let mut files = self.files_without_restart(task);
         if task.node.is_none() {
             // The task is not running yet, so no change can make it fail.
             return files;
+        }
+        if has_reload_hook(self.service) && !self.state.is_unreachable(task) {
+            return task.files.clone();
         }
         for file in &mut files {
             if let Some(current) = find_file(&task.files, &file.target)

@@ -15,7 +15,7 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
-use crate::reconcile::settled::{has_applied_secret, is_reloading, is_running_idle};
+use crate::reconcile::settled::{has_applied_secret, is_reloading, is_running_idle, program_failure};
 use crate::reconcile::slots::is_failed_version;
 use crate::stale_values::{may_use_old_value, verified_since_ms};
 
@@ -33,13 +33,30 @@ pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
 /// Adds a command to `decision` if the rotation's phase, message or progress has changed. `queues` has one entry for
 /// each service that the rotation affects.
 fn advance(state: &State, rotation: &Rotation, queues: &[RolloutQueue<'_>], decision: &mut Decision) {
-    let progress = count_progress(state, rotation, queues, decision);
+    let mut progress = count_progress(state, rotation, queues, decision);
     let (phase, message) = match rotation.phase {
         RotationPhase::RollingBack => next_rollback_phase(state, rotation, queues),
         _ => next_forward_phase(state, rotation, queues, &progress),
     };
+    for (counts, queue) in progress.iter_mut().zip(queues) {
+        count_swarm_tasks(queue, rotation, counts);
+    }
     if phase != rotation.phase || message != rotation.message || progress != rotation.progress {
         decision.commands.push(Command::AdvanceRotation { rotation: rotation.id.clone(), phase, progress, message });
+    }
+}
+
+/// For a sync service, replaces the counts of its one task with those of the tasks in its Docker Swarm.
+fn count_swarm_tasks(queue: &RolloutQueue<'_>, rotation: &Rotation, counts: &mut RotationProgress) {
+    let (mut all, mut new) = (0_u32, 0_u32);
+    for (key, copy) in queue.state.swarm_copies_of(&rotation.secret) {
+        for service in copy.services.iter().filter(|_| copy.service == queue.service.spec.name) {
+            all = all.saturating_add(service.tasks);
+            new = new.saturating_add(if key.version == rotation.to { service.tasks } else { 0 });
+        }
+    }
+    if all > 0 {
+        (counts.tasks, counts.verified, counts.settled) = (all, new, if counts.settled > 0 { new } else { 0 });
     }
 }
 
@@ -184,7 +201,8 @@ fn explain_wait_for_restart(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Op
 
 /// Whether the task can get the rotation's new version in all affected files without being restarted.
 fn gets_new_version_in_place(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
-    let files = queue.files_without_restart(task);
+    let files =
+        if queue.is_held_by_paused_update(task) { task.files.clone() } else { queue.files_without_restart(task) };
     let mut targets = queue.service.rotated_targets_of_task(task, rotation);
     targets.all(|target| files.iter().any(|file| file.target == target && file.version == rotation.to))
 }
@@ -302,8 +320,9 @@ fn all_slots_filled(queue: &RolloutQueue<'_>, rotation: &Rotation) -> bool {
         return queue.live_tasks().any(|task| has_applied_secret(queue.state, task, &rotation.secret));
     }
     queue.slots().iter().all(|slot| {
-        let is_occupied = slot.tasks.iter().any(|task| !task.status.state.is_final());
-        is_occupied || queue.next_restart(slot) == Restart::Never
+        // A task that is being stopped does not count, because its replacement may fail with the new version.
+        let is_occupied = slot.tasks.iter().any(|task| task.is_live() || queue.state.is_unreachable(task));
+        is_occupied || (!slot.is_stopping() && queue.next_restart(slot) == Restart::Never)
     })
 }
 
@@ -316,7 +335,13 @@ fn find_new_failure(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<Str
         if is_new_failure || reload_hook_failed_in_new_task(queue, task, rotation) {
             return Some(format!("failure of task {}: {}", task.name, error_or_message(task)));
         }
-        delivery_failure(queue.state, task, rotation)
+        delivery_failure(queue.state, task, rotation).or_else(|| {
+            let has_version =
+                has_new_version(task, rotation) && queue.state.has_verified_rotation(queue.service, task, rotation);
+            let is_blamed = has_version && !was_created_by_update(queue, task);
+            let reason = is_blamed.then(|| program_failure(queue.state, task))??;
+            Some(format!("failure of task {}: {reason}", task.name))
+        })
     })
 }
 

@@ -1,7 +1,7 @@
 //! Decides whether a task is healthy, and when it has settled: when it has stayed healthy for its service's monitor
 //! time.
 
-use wardroom_api::TaskActivity;
+use wardroom_api::{ProgramHealth, TaskActivity};
 use wardroom_state::State;
 use wardroom_state::model::file_record::{FileRecord, FileRecordKey, FileRecordState, Reading};
 use wardroom_state::model::ids::SecretId;
@@ -12,12 +12,42 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::stale_values::{may_use_old_value, verified_since_ms};
 
+/// Whether the task has applied its files, and no host program that uses them has failed or is still monitored.
+pub(crate) fn is_healthy(state: &State, task: &Task) -> bool {
+    !matches!(program_health(state, task), ProgramHealth::Monitored | ProgramHealth::Failed(_))
+        && has_applied_files(state, task)
+}
+
+/// Says why the reload hook or a host program fails with the files that the task has now.
+pub(crate) fn program_failure(state: &State, task: &Task) -> Option<String> {
+    let ProgramHealth::Failed(reason) = program_health(state, task) else { return None };
+    // A failed hook also marks the files that have changed as failed.
+    let mut records = state.file_records_of_task(&task.id);
+    let has_failed_file = records.any(|(_, record)| record.state == FileRecordState::Failed && !record.erasure_pending);
+    (has_applied_files(state, task) || (is_running_idle(task) && has_failed_file)).then_some(reason)
+}
+
+fn program_health(state: &State, task: &Task) -> ProgramHealth {
+    match state.services().get(&task.service) {
+        Some(service) if service.spec.run.executor == Executor::Files => ProgramHealth::parse(&task.status.health),
+        _ => ProgramHealth::NotWatched,
+    }
+}
+
+pub(crate) fn has_reload_hook(service: &Service) -> bool {
+    service.spec.run.reload.is_some()
+}
+
 /// Whether the task is running, is not busy applying a change, and its worker has confirmed that all its secret files
 /// have the right content. Syncing rotated secrets into a Docker Swarm does not count as being busy.
 ///
 /// Two kinds of file need no such confirmation, because they may never get one and would block every other change of
 /// the task. These are a template that refers to a value that is gone, and a file that a Docker Swarm has refused.
-pub(crate) fn is_healthy(state: &State, task: &Task) -> bool {
+fn has_applied_files(state: &State, task: &Task) -> bool {
+    let has_hook = state.services().get(&task.service).is_some_and(has_reload_hook);
+    if has_hook && state.files_being_removed(task).next().is_some() {
+        return false;
+    }
     if !is_running_idle(task) && !is_only_syncing_rotations(state, task) {
         return false;
     }
@@ -79,10 +109,10 @@ pub(crate) fn has_health_check(service: &Service) -> bool {
 /// Whether a task has to be watched for failures after `file` changes, before the rollout gives the change to the next
 /// task.
 ///
-/// A restart, a signal or a failing health check can affect the task as soon as the file changes. Any other change
-/// matters only when the program reads the file again, so all tasks get it at once.
+/// A restart, a signal, a reload hook or a failing health check can affect the task as soon as the file changes. Any
+/// other change matters only when the program reads the file again, so all tasks get it at once.
 pub(crate) fn needs_monitoring(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
-    if has_health_check(service) {
+    if has_health_check(service) || has_reload_hook(service) {
         return true;
     }
     // A template that includes the value changes with the file, so its `on-change` setting counts too.
@@ -138,9 +168,10 @@ impl RolloutQueue<'_> {
             return None;
         }
         if self.only_writes_files() || state.syncs_swarm(task) {
-            // Here the worker watches the secret's users itself: the program of `wardroom run`, or the services of the
-            // Docker Swarm. So the leader adds no monitoring period. `Some(0)` means that the task has already settled.
-            return has_applied_secret(state, task, &rotation.secret).then_some(0);
+            // Here the worker watches the secret's users itself: the host's programs, or the services of the Docker
+            // Swarm. So the leader adds no monitoring period. `Some(0)` means that the task has already settled.
+            let is_monitored = program_health(state, task) == ProgramHealth::Monitored;
+            return (has_applied_secret(state, task, &rotation.secret) && !is_monitored).then_some(0);
         }
 
         let monitor_ms = service.spec.update.monitor_ms;

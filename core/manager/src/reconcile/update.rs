@@ -11,6 +11,7 @@ use wardroom_state::model::task::{SecretFile, Task};
 use crate::reconcile::decision::Decision;
 use crate::reconcile::rollout::{Rollout, SlotProgress, progress_of_slots};
 use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
+use crate::reconcile::settled::program_failure;
 use crate::reconcile::slots::{has_ended_early, has_failed, has_failed_version};
 use crate::worklist::Scope;
 
@@ -164,7 +165,9 @@ fn is_update_failure(queue: &RolloutQueue<'_>, status: &UpdateStatus, settings: 
         return false;
     }
     if task.is_live() {
-        return has_failed_delivery(queue, status, task);
+        let is_updated = !queue.needs_rollout_step(task) && queue.files_after_immediate_changes(task) == task.files;
+        return has_failed_delivery(queue, status, task)
+            || (is_updated && program_failure(queue.state, task).is_some());
     }
 
     let ended_at_ms = task.status.since_ms;

@@ -35,6 +35,14 @@ impl TestCluster {
     }
 
     pub(crate) fn report_with_error(&mut self, task: &TaskId, state: TaskState, message: &str, error: &str) {
+        self.send_report(task, state, message, error, "");
+    }
+
+    pub(crate) fn report_health(&mut self, task: &TaskId, health: &str) {
+        self.send_report(task, TaskState::Running, "", "", health);
+    }
+
+    fn send_report(&mut self, task: &TaskId, state: TaskState, message: &str, error: &str, health: &str) {
         let node = self.state.tasks()[task].node.clone().expect("only placed tasks report");
         let report = TaskReport {
             task: task.clone(),
@@ -44,7 +52,7 @@ impl TestCluster {
             exit_code: 0,
             pid: 0,
             secrets_dir: String::new(),
-            health: String::new(),
+            health: health.to_owned(),
         };
         self.apply(Command::Report { node, tasks: vec![report], receipts: Vec::new(), inventory: false });
     }
@@ -122,7 +130,7 @@ impl TestCluster {
         }
     }
 
-    fn read_files(&mut self, task: &Task, is_starting: bool) {
+    pub(super) fn read_files(&mut self, task: &Task, is_starting: bool) {
         let reading = match self.programs {
             Programs::Unseen => return,
             Programs::ReadAtStart if !is_starting => Reading::Watched,

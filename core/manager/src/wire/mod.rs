@@ -42,11 +42,11 @@ pub(crate) use requests::{
     requested_template, validate_spec,
 };
 pub(crate) use run_spec::{
-    controls_machine, networks_created_by_workers, registry_credentials, run_spec_to_proto,
+    controls_machine, networks_created_by_workers, registry_credentials, run_spec_to_proto, runs_once,
     setting_that_leaves_container,
 };
 pub(crate) use secrets::{
     file_record_to_proto, rotation_to_proto, secret_basics_to_proto, secret_to_proto, template_driver, version_named,
 };
-pub(crate) use services::{secret_file_to_proto, service_to_proto, task_to_proto};
+pub(crate) use services::{secret_file_to_proto, service_to_proto, spec_to_proto, task_to_proto};
 pub(crate) use swarm_copies::assigned_swarm_values;

@@ -5,7 +5,7 @@ use wardroom_api::v1;
 use wardroom_state::State;
 use wardroom_state::model::service::{
     Executor, FailureAction, HealthCheck, Mount, MountKind, Port, Protocol, Reload, RestartCondition, RestartPolicy,
-    RollOrder, RollSettings, RunSpec, UpdateStatus,
+    RollOrder, RollSettings, RunSpec, ServiceSpec, UpdateStatus,
 };
 
 use super::enums::{SameNames, executor_to_proto};
@@ -130,6 +130,15 @@ fn decode_other_options(run: &RunSpec) -> v1::RunSpec {
         // This cannot fail, because the same code encoded the options.
         Executor::ContainerWith(other_options) => v1::RunSpec::decode(other_options.as_slice()).unwrap_or_default(),
         _ => v1::RunSpec::default(),
+    }
+}
+
+/// Whether the service's program runs once, so that a new value must not restart it.
+pub(crate) fn runs_once(spec: &ServiceSpec) -> bool {
+    match spec.restart.condition {
+        RestartCondition::None => spec.run.executor != Executor::Files && !spec.run.executor.is_swarm(),
+        RestartCondition::OnFailure => decode_other_options(&spec.run).options.is_some_and(|options| options.job),
+        RestartCondition::Any => false,
     }
 }
 

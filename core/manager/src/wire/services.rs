@@ -20,7 +20,7 @@ pub(crate) fn service_to_proto(state: &State, service: &Service) -> v1::Object {
     .into()
 }
 
-fn spec_to_proto(state: &State, spec: &ServiceSpec) -> v1::ServiceSpec {
+pub(crate) fn spec_to_proto(state: &State, spec: &ServiceSpec) -> v1::ServiceSpec {
     let (global, replicas) = match spec.mode {
         Mode::Replicated(replicas) => (false, replicas),
         Mode::Global => (true, 0),

@@ -15,10 +15,11 @@ use super::limits;
 const PROGRESS_CHARS_MAX: usize = 400;
 
 pub(super) fn swarm_copy_to_proto(copy: &SwarmCopy) -> v1::SwarmCopy {
-    let services = copy
-        .services
-        .iter()
-        .map(|service| copy_fields!(service => v1::SwarmService [name tasks hostnames reverted_at_ms problem] {}));
+    let services = copy.services.iter().map(|service| {
+        let (problem, outage) = service.problem_and_outage();
+        let (problem, outage) = (problem.to_owned(), outage.to_owned());
+        copy_fields!(service => v1::SwarmService [name tasks hostnames reverted_at_ms] { problem, outage, })
+    });
     copy_fields!(copy => v1::SwarmCopy [service swarm_id names ids unreachable revoked] {
         services: services.collect(),
     })
@@ -76,9 +77,10 @@ pub(super) fn swarm_report_from_proto(task: &str, report: v1::SwarmReport) -> Re
 fn swarm_value_from_proto(value: v1::SwarmValue) -> Result<((SecretId, u32), SwarmCopy), Failure> {
     limits::check_id("secret", &value.secret_id)?;
     let v1::SwarmCopy { names, ids, services, unreachable, revoked, .. } = value.copy.unwrap_or_default();
-    let services = services
-        .into_iter()
-        .map(|service| copy_fields!(service => SwarmService [name tasks hostnames reverted_at_ms problem] {}));
+    let services = services.into_iter().map(|service| {
+        let problem = format!("{}\n{}", service.problem.replace('\n', " "), service.outage).trim_end().to_owned();
+        copy_fields!(service => SwarmService [name tasks hostnames reverted_at_ms] { problem, })
+    });
     let copy = SwarmCopy { names, ids, services: services.collect(), unreachable, revoked, ..SwarmCopy::default() };
     Ok(((SecretId::new(value.secret_id), value.version), copy))
 }

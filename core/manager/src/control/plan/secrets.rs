@@ -17,6 +17,7 @@ use crate::control::plan::{
 };
 use crate::sources::{database_path, issuing_source_path};
 use crate::wire::error::Failure;
+use crate::wire::runs_once;
 
 /// Plans the rotation of a secret. `fingerprint` is that of the new value, if the value is already known. With
 /// `erase_old`, the current version is destroyed when the rotation finishes.
@@ -81,6 +82,7 @@ pub(crate) fn rotation(
 /// Adds the plan steps that say how a new version of the secret affects one service. They cover the secret's own files,
 /// the templates that include its value, and the tasks that `on-change=auto` may restart.
 fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secret: &Secret) {
+    let first_step = plan.proto.steps.len();
     let mut auto_targets = Vec::new();
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
         add_grant_step(plan, state, service, grant);
@@ -100,6 +102,10 @@ fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secre
         }
     }
     services::add_auto_restart_steps(plan, state, service, &service.spec, &auto_targets);
+    if service.spec.grants.iter().any(|grant| grant.secret == secret.id && grant.pinned.is_none()) {
+        services::add_hook_step(plan, state, service, &service.spec);
+    }
+    services::warn_about_outage(plan, first_step, state, service, &service.spec);
 }
 
 /// Adds the step that says what a new version does to the file of one grant, and to the tasks that have it.
@@ -134,6 +140,10 @@ fn add_grant_step(plan: &mut Plan, state: &State, service: &Service, grant: &Gra
             let pace = services::describe_in_place_pace(&service.spec.update);
             let detail = format!("{target} changes in place in {count}{on_hosts}, then {signal}, {pace}");
             plan.add_step(PlanAction::Signal, subject, detail);
+        }
+        OnChange::Restart if runs_once(&service.spec) => {
+            let detail = format!("{target} changes in place in {count}{on_hosts}, because the service runs once");
+            plan.add_step(PlanAction::Swap, subject, detail);
         }
         OnChange::Restart => {
             let pace = services::describe_replacement_pace(&service.spec.update);

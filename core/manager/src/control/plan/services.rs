@@ -3,14 +3,14 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use wardroom_api::Insertion;
 use wardroom_api::v1::{CheckLevel, PlanAction};
+use wardroom_api::{Insertion, ProgramHealth};
 use wardroom_state::State;
 use wardroom_state::command::ServiceUpdate;
 use wardroom_state::model::service::{
     Executor, Grant, Mode, OnChange, RollOrder, RollSettings, Service, ServiceSpec, UpdateState, UpdateStatus,
 };
-use wardroom_state::model::task::Task;
+use wardroom_state::model::task::{Task, TaskState};
 
 use crate::control::plan::{
     Health, Plan, abbreviate_list, counted, hostnames, live_tasks, nodes_of, service_fingerprint_inputs, swarms,
@@ -18,6 +18,7 @@ use crate::control::plan::{
 use crate::placement::is_node_eligible;
 use crate::reconcile::rollout_queue::RolloutQueue;
 use crate::stale_values::{VersionInUse, version_in_use_after_file_change};
+use crate::wire;
 use crate::wire::error::Failure;
 
 const MINUTE_MS: i64 = 60_000;
@@ -93,6 +94,15 @@ impl<'a> SpecUpdate<'a> {
         let mut plan = Plan::new(state, health);
         self.add_grant_steps(&mut plan, grant_suffix);
         self.add_replacement_steps(&mut plan);
+        if service.spec.run != new_spec.run || service.spec.grants != new_spec.grants {
+            add_hook_step(&mut plan, state, service, new_spec);
+        }
+        warn_about_outage(&mut plan, 0, state, service, new_spec);
+        if service.spec.run != new_spec.run
+            && let Some(text) = wire::spec_to_proto(state, new_spec).take_over_warning()
+        {
+            plan.add_check(CheckLevel::Warn, text);
+        }
         // A new run spec replaces all tasks anyway, so none of them has to be listed as moved.
         if service.spec.run == new_spec.run && service.spec.constraints != new_spec.constraints {
             self.add_move_step(&mut plan);
@@ -381,6 +391,47 @@ fn add_other_settings_step(plan: &mut Plan, before: &ServiceSpec, after: &Servic
     }
 }
 
+/// Adds the step that says what the reload hook of `spec` does, and in which order.
+pub(super) fn add_hook_step(plan: &mut Plan, state: &State, service: &Service, spec: &ServiceSpec) {
+    let Some(hook) = wire::run_spec_to_proto(&spec.run).reload else { return };
+    let mut tasks = live_tasks(state, service);
+    tasks.retain(|task| ProgramHealth::parse(&task.status.health) != ProgramHealth::Stopped);
+    if tasks.is_empty() {
+        return;
+    }
+    let hosts = abbreviate_list(&hostnames(state, &nodes_of(&tasks)));
+    let detail = format!("{} on {hosts}, {}", hook.describe(), describe_in_place_pace(&spec.update));
+    plan.add_step(
+        if hook.restarts() { PlanAction::Restart } else { PlanAction::Signal },
+        service_subject(spec),
+        detail,
+    );
+}
+
+/// Warns if the steps from `first_step` on restart the service, and that stops all its programs at once.
+pub(super) fn warn_about_outage(
+    plan: &mut Plan,
+    first_step: usize,
+    state: &State,
+    service: &Service,
+    spec: &ServiceSpec,
+) {
+    let nodes = state.nodes().values().filter(|node| is_node_eligible(state, node, spec)).count();
+    let mut spec = wire::spec_to_proto(state, spec);
+    let restarts = plan.proto.steps[first_step..].iter().any(|step| step.action() == PlanAction::Restart);
+    let mut tasks = live_tasks(state, service);
+    tasks.retain(|task| {
+        task.status.state == TaskState::Running && ProgramHealth::parse(&task.status.health).may_serve()
+    });
+    // Every published port is one of its machine, so a task can start first only on a spare node.
+    for port in spec.run.iter_mut().flat_map(|run| &mut run.ports) {
+        port.on_host = nodes <= tasks.len();
+    }
+    if restarts && let Some(text) = spec.outage_warning(tasks.len()) {
+        plan.add_check(CheckLevel::Warn, text);
+    }
+}
+
 /// Adds a step if the number of replicas changes.
 fn add_scaling_step(plan: &mut Plan, before: &ServiceSpec, after: &ServiceSpec) {
     let (Mode::Replicated(old_replicas), Mode::Replicated(new_replicas)) = (before.mode, after.mode) else { return };
@@ -403,7 +454,7 @@ pub(super) fn add_auto_restart_steps(
     targets: &[String],
 ) {
     let can_restart_program = !spec.one_off && spec.run.executor != Executor::Files && !spec.run.executor.is_swarm();
-    if targets.is_empty() || !can_restart_program {
+    if targets.is_empty() || !can_restart_program || wire::runs_once(spec) {
         return;
     }
     let mut replaced_tasks = Vec::new();

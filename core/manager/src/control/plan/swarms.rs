@@ -50,11 +50,11 @@ pub(super) fn add_rotation_step(plan: &mut Plan, state: &State, service: &Servic
 
 /// Warns about each problem that would keep a Swarm service from getting a new version of the secret.
 pub(super) fn add_rotation_warnings(plan: &mut Plan, state: &State, secret: &SecretId) {
-    let problems: BTreeSet<&String> = synced_copies(state, secret, None)
+    let problems: BTreeSet<&str> = synced_copies(state, secret, None)
         .into_iter()
         .filter(|copy| !copy.revoked)
         .flat_map(|copy| &copy.services)
-        .map(|service| &service.problem)
+        .flat_map(|service| service.problem.lines())
         .filter(|problem| !problem.is_empty())
         .collect();
     for problem in problems {

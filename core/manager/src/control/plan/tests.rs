@@ -154,7 +154,8 @@ fn a_rotation_names_the_update_for_which_it_will_wait() {
     cluster.update("old", |spec| spec.run.force += 1);
     cluster.round();
     let warnings = texts(&rotate(&cluster, None), CheckLevel::Warn);
-    assert_eq!(warnings, "the rotation waits until the update of service web finishes");
+    assert!(warnings.starts_with("api is down while its only task restarts"), "{warnings}");
+    assert_eq!(warnings.split_once('\n').unwrap().1, "the rotation waits until the update of service web finishes");
 }
 
 #[test]

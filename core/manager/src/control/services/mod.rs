@@ -166,7 +166,8 @@ async fn try_update(
             before,
         })
     })?;
-    let spec = operator_limits::restrict_for_caller(call, spec, Some(&before))?;
+    let mut spec = operator_limits::restrict_for_caller(call, spec, Some(&before))?;
+    end_earlier_take_over(&mut spec, &before);
     check_no_new_mistakes(&spec, Some(&before))?;
 
     let plan = call.make_plan(&request.plan_basis, |state, health| {
@@ -177,6 +178,22 @@ async fn try_update(
     let command = Command::UpdateService { id: id.clone(), spec, expected: Some(expected) };
     let index = call.carry_out(&plan, request.plan_only, vec![command]).await?;
     Ok(v1::UpdateServiceResponse { id: id.to_string(), index, plan: Some(plan.proto) })
+}
+
+/// A take-over deletes Docker's values, so it must not extend to names that are added later. A client asks for another
+/// one by also raising `force`.
+fn end_earlier_take_over(spec: &mut ServiceSpec, before: &ServiceSpec) {
+    if takes_over_new_name(spec, before)
+        && spec.run.executor == before.run.executor
+        && spec.run.force <= before.run.force
+    {
+        spec.run.executor = Executor::Swarm { take_over: false };
+    }
+}
+
+fn takes_over_new_name(spec: &ServiceSpec, before: &ServiceSpec) -> bool {
+    spec.run.executor == Executor::Swarm { take_over: true }
+        && spec.grants.iter().any(|new| before.grants.iter().all(|old| old.target != new.target))
 }
 
 /// Returns the service to its previous spec. A second rollback undoes the first.
@@ -201,6 +218,11 @@ async fn try_roll_back(call: &Call, request: &v1::RollbackServiceRequest) -> Cal
         })
     })?;
     operator_limits::check_rollback(call, &spec, &before)?;
+    if takes_over_new_name(&spec, &before) {
+        return Err(Failure::precondition(
+            "a rollback would take over a secret again, and delete Docker's value; add it with `service update`",
+        ));
+    }
 
     let plan = call.make_plan(&request.plan_basis, |state, health| {
         plan::update(state, state.find_service(id.as_str())?, &spec, health)
@@ -276,6 +298,9 @@ async fn try_update_grants(call: &Call, request: &v1::UpdateGrantsRequest) -> Ca
         let before = call.replica.read(|state| state.services().get(&update.id).map(|service| service.spec.clone()));
         update.spec = operator_limits::restrict_for_caller(call, update.spec.clone(), before.as_ref())?;
         check_no_new_mistakes(&update.spec, before.as_ref())?;
+        if let Some(before) = &before {
+            end_earlier_take_over(&mut update.spec, before);
+        }
     }
     let plan = call.make_plan(&request.plan_basis, |state, health| plan::grants(state, &updates, health))?;
     let index = call.carry_out(&plan, request.plan_only, vec![Command::UpdateServices { updates }]).await?;

@@ -50,7 +50,7 @@ fn visible_part(run: v1::RunSpec) -> v1::RunSpec {
 /// Replaces a task's error and the text of a failed health check, because both can quote the output of its program.
 fn hide_task(task: &mut v1::Task) {
     // These are the health statuses without the output of a check. The status is empty if the task has no check.
-    const PUBLIC_HEALTH_STATUSES: [&str; 3] = ["", "starting", "healthy"];
+    const PUBLIC_HEALTH_STATUSES: [&str; 4] = ["", "starting", "healthy", "stopped"];
     task.hidden = true;
     if !task.error.is_empty() {
         "hidden from other teams".clone_into(&mut task.error);

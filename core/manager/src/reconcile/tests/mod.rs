@@ -1,6 +1,7 @@
 //! Tests the decisions of the leader's loops together, on a simulated cluster.
 
 mod networks;
+mod programs;
 mod reads;
 mod restart;
 mod rotation;

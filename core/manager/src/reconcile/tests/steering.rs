@@ -73,8 +73,7 @@ fn a_swap_changes_tasks_one_by_one_only_with_a_health_check() {
 
 #[test]
 fn a_task_that_crashes_with_the_new_value_rolls_all_tasks_back_at_once() {
-    let never = |spec: &mut ServiceSpec| spec.restart.condition = RestartCondition::None;
-    let mut cluster = web(3, &[("db", hangup())], never);
+    let mut cluster = web(3, &[("db", hangup())], |spec| spec.restart.condition = RestartCondition::OnFailure);
     cluster.service("api", Mode::Replicated(1), vec![TestCluster::grant("db", OnChange::Swap)]);
     cluster.settle_in_time();
     let id = cluster.rotate("db");
