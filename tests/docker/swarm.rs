@@ -285,8 +285,9 @@ fn a_stack_gets_changed_secrets_which_can_be_moved_to_wardroom() {
     assert!(output.contains("the file still has the value of version 2, which has since been replaced"), "{output}");
     assert_eq!(read(), rotated);
     swarm.docker(&["secret", "rm", "app_page_v2"]).ok();
-    let output = deploy(&[]).err;
-    assert!(output.contains("version 2, which had the file's value, was deleted"), "{output}");
+    swarm
+        .run(&["stack", "deploy", "--resolve-image=never", "-c", &stack.display().to_string(), "app"])
+        .refused(7, &["the deleted version 2"]);
     assert_eq!(read(), rotated);
     swarm.run(&["secret", "rotate", "app_page", &file, "--yes"]).ok();
     assert_eq!(read(), "twotwo");
@@ -349,9 +350,14 @@ fn no_deployment_brings_back_a_rotated_or_revoked_value() {
     deploy(&[]).ok();
     swarm.run(&["secret", "rotate", "ext", "--generate", "8", "--yes"]).ok();
     swarm.run(&["service", "rollback", "--detach", "app_web"]).refused(7, &["which was replaced by a rotation"]);
-    swarm.run(&["secret", "rotate", "app_db", "--generate", "8", "--erase-old", "--yes"]).ok();
+    let new_value = file(dir.path(), "new");
+    swarm.run(&["secret", "rotate", "app_db", &new_value, "--erase-old", "--yes"]).ok();
+    deploy(&[]).refused(7, &["the deleted version 1"]);
+    let outdated = swarm.docker(&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"]);
+    outdated.refused(1, &["only updates to Labels"]);
+    std::fs::write(&stack, LEAKED.replace("{file: leaked}", "{external: true, name: app_db}")).unwrap();
     deploy(&[]).ok();
-    assert_eq!(granted(), "db=app_db_v2 ext=ext_v2");
+    assert_eq!(granted(), "db=app_db ext=ext_v2");
 
     for (revoked, name) in [("app_db", "app_db"), ("ext@2", "ext")] {
         swarm.run(&["secret", "revoke", revoked, "--yes"]).ok();
@@ -363,6 +369,12 @@ fn no_deployment_brings_back_a_rotated_or_revoked_value() {
         deploy(&[]).ok();
     }
     assert_eq!(granted(), "db=app_db_v3 ext=ext_v3");
+
+    // The audit log is all that is left of a removed secret, and by now it has more than nine records.
+    swarm.run(&["secret", "revoke", "app_db", "--yes"]).ok();
+    swarm.run(&["secret", "rm", "app_db"]).ok();
+    std::fs::write(&stack, LEAKED).unwrap();
+    deploy(&[]).refused(7, &["was revoked and then removed"]);
 }
 
 #[test]

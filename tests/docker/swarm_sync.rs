@@ -221,7 +221,7 @@ fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
         site.swarm.run(&split_args(&format!("secret {change} --yes"))).refused(7, &["is synced by service sync"]);
     }
 
-    // `docker stack deploy` uses the first name. That has the current value, unless a job still names it.
+    // `docker stack deploy` uses the first name. That has the current value, unless a running job names it.
     let deploy = |from: &str| {
         let change = format!("--secret-rm {from} --secret-add source=db,target=pw");
         until("api is deployed", || {
@@ -232,7 +232,7 @@ fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
     site.await_held(&["two"; 2]);
     assert!(!site.line("status --format json").out.contains("swarm-reverted/"));
     site.docker(
-        "service create -q --no-resolve-image --name job --mode replicated-job --secret db wardroom-test sleep 0",
+        "service create -d --no-resolve-image --name job --restart-condition none --secret db wardroom-test sleep 999",
     );
     site.feed("secret rotate password - --yes", "three").ok();
     let status = site.line("status --fail-on failure");
@@ -240,8 +240,16 @@ fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
     deploy("db_v3");
     site.await_output("status --format json", "swarm-reverted/api/password");
     site.await_held(&["three"; 2]);
-    site.docker("service rm job");
+    let running_job = || site.docker("ps -q --filter name=^job").trim().to_owned();
+    site.docker(&format!("kill {}", running_job()));
     until("the failure is over", || (site.line("status --fail-on failure").code == 0).then_some(()));
+    assert!(site.docker("service inspect job").contains("parked-by-wardroom") && running_job().is_empty());
+    until("the job is started", || {
+        site.swarm.engine.ask(&split_args("service update -d --no-resolve-image --force job")).ok()
+    });
+    let job = until("the job runs again", || Some(running_job()).filter(|id| !id.is_empty()));
+    assert_eq!(site.docker(&format!("exec {job} cat /run/secrets/db")), "three");
+    site.docker("service rm job");
 
     let plan = site.line("secret revoke password --plan").ok();
     assert!(plan.contains("restores the value"), "{plan}");
@@ -345,6 +353,12 @@ fn a_sync_changes_only_what_an_admin_has_given_it() {
 
     site.line("service update --secret-rm db --secret-add db --take-over sync").ok();
     assert_eq!(site.swarm.held(), ["ours"]);
+    // The option does not extend to a name that is added later.
+    std::fs::write(site.path("value"), "theirs").unwrap();
+    site.docker(&format!("secret create later {}", site.path("value")));
+    site.line("service update --secret-add source=free,target=later sync").refused(1, &["already exists"]);
+    site.line("service update --secret-rm free sync").ok();
+    site.docker("secret rm later");
     is_refused("--secret db --take-over", "db is synced by service sync");
     assert_eq!(site.stored(), ["db", "db_v2", "driven", "free", "free_v2"]);
 

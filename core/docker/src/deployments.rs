@@ -5,16 +5,19 @@
 //! overwrite the spec that a rollback needs. So wardroom waits for every update that it has not started itself. Only
 //! the revocation of a secret does not wait.
 
+use std::collections::BTreeSet;
 use std::fmt;
 
 use serde_json::Value;
 use wardroom_api::plural::counted;
+use wardroom_api::v1;
 use wardroom_engine::{Engine, EngineError, OUTDATED};
 
 use crate::names::VersionName;
 use crate::objects::{FileChange, Service, Task, change_files};
 use crate::rotation_journal::ROTATION_LABEL;
 use crate::snapshot::EngineObjects;
+use crate::{jobs, service_spec};
 
 /// How long Docker may take after a write to show that an update has started.
 const UPDATE_START_MS: i64 = 3_000;
@@ -137,7 +140,7 @@ pub(crate) fn describe_long_delay(service: &Service) -> Option<String> {
 /// Returns an obstacle if the service has too few working tasks to be updated safely.
 fn missing_tasks_obstacle(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
     let counts = docker.task_counts(&service.id);
-    if counts.settled >= counts.wanted {
+    if counts.settled as usize + count_ended_replicas(docker, service) >= counts.wanted as usize {
         return None;
     }
     if !is_failing(docker, service) {
@@ -148,6 +151,28 @@ fn missing_tasks_obstacle(docker: &EngineObjects, service: &Service) -> Option<O
     // ahead, unless the update could stop a task that still works.
     let could_lose_working_task = counts.settled > 0 && !starts_new_task_first(service);
     could_lose_working_task.then_some(Obstacle::FailingTasks)
+}
+
+/// Counts the replicas whose task has ended, and for which Docker starts no other until the next update.
+fn count_ended_replicas(docker: &EngineObjects, service: &Service) -> usize {
+    let policy = &service.spec.task_template.restart_policy;
+    let tasks = docker.tasks_of(&service.id);
+    let filled: BTreeSet<u32> = tasks.clone().filter(|task| task.is_wanted()).filter_map(|task| task.slot).collect();
+    let ended = tasks.filter(|task| {
+        (policy.condition == "on-failure" && task.status.state == "complete")
+            || (policy.max_attempts > 0 && task.has_exited_or_failed())
+    });
+    ended.filter_map(|task| task.slot).collect::<BTreeSet<u32>>().difference(&filled).count()
+}
+
+/// Returns a warning if an update stops all tasks of the service at once.
+pub(crate) fn outage_warning(docker: &EngineObjects, service: &Service) -> Option<String> {
+    if jobs::runs_once(docker, service) {
+        return None;
+    }
+    let wanted = docker.task_counts(&service.id).wanted as usize;
+    let spec = service_spec::from_docker(&service.spec, v1::ServiceSpec::default(), &|_| v1::Grant::default());
+    spec.outage_warning(wanted.saturating_sub(count_ended_replicas(docker, service)))
 }
 
 /// Whether an update of the service starts each new task before it stops the old one.
@@ -195,6 +220,10 @@ pub(crate) fn is_failing(docker: &EngineObjects, service: &Service) -> bool {
 
 /// Returns the running or paused update that a write to the service would disturb, if there is one.
 pub(crate) fn update_in_progress(docker: &EngineObjects, service: &Service) -> Option<Obstacle> {
+    // The update of a job that has ended never completes.
+    if jobs::runs_once(docker, service) && !jobs::is_at_work(docker, service) {
+        return None;
+    }
     let state = service.update_status.state.as_str();
     if let Some(author) = wardroom_update_author(service) {
         // The last update was wardroom's own. It is an obstacle only if the service is not stable yet, and if either
@@ -210,6 +239,8 @@ pub(crate) fn update_in_progress(docker: &EngineObjects, service: &Service) -> O
 
     match state {
         "updating" => Some(Obstacle::Deployment),
+        // Docker keeps this state until the next write, even if the task that had failed works after its restart.
+        "paused" | "rollback_paused" if has_finished_update(docker, service) => None,
         "paused" => Some(Obstacle::PausedDeployment),
         "rollback_started" => Some(Obstacle::Rollback),
         "rollback_paused" => Some(Obstacle::PausedRollback),
@@ -218,13 +249,19 @@ pub(crate) fn update_in_progress(docker: &EngineObjects, service: &Service) -> O
     }
 }
 
+/// Whether all tasks of the service run its current spec, and are stable.
+fn has_finished_update(docker: &EngineObjects, service: &Service) -> bool {
+    let mut wanted_tasks = docker.tasks_of(&service.id).filter(|task| task.is_wanted());
+    is_settled(docker, service) && wanted_tasks.all(|task| task.spec.runs_same_container(&service.spec.task_template))
+}
+
 /// Whether the service's last update is unfinished, so that Docker or an operator may still need its previous spec.
 pub(crate) fn may_roll_back(docker: &EngineObjects, service: &Service) -> bool {
     if update_in_progress(docker, service).is_some() {
         return true;
     }
     let was_updated_by_wardroom = wardroom_update_author(service).is_some();
-    was_updated_by_wardroom && !is_settled(docker, service)
+    was_updated_by_wardroom && !jobs::is_parked(&service.spec.raw) && !is_settled(docker, service)
 }
 
 /// Returns an obstacle if one of these tasks is on a paused node, or has been waiting too long for Docker to find a
@@ -282,17 +319,21 @@ pub(crate) fn wardroom_update_author(service: &Service) -> Option<&str> {
 }
 
 /// Updates a service so that it mounts other versions of its secrets and configs. `author`, such as the id of a
-/// rotation, is recorded in a label, so that `wardroom_update_author` can recognize this update later.
+/// rotation, is recorded in a label, so that `wardroom_update_author` can recognize this update later. A job is parked.
 ///
 /// `choose_change` receives the name and version of each file. Returns false without writing if the service was changed
 /// or removed since it was read.
 pub(crate) async fn update_files(
     engine: &Engine,
+    docker: &EngineObjects,
     service: &Service,
     author: &str,
     choose_change: impl Fn(&str, &VersionName) -> FileChange,
 ) -> Result<bool, EngineError> {
     write_if_unchanged(engine, service, |spec| {
+        if jobs::runs_once(docker, service) {
+            jobs::park(spec);
+        }
         change_files(spec, &choose_change);
         // `wardroom_update_author` needs the label to change with every write. Appending the service's version index
         // ensures that, even if the same author writes twice.
@@ -311,9 +352,18 @@ pub(crate) async fn drop_previous_spec(engine: &Engine, service: &Service) -> Re
     write_if_unchanged(engine, service, |_unchanged_spec| {}).await
 }
 
+/// Whether somebody has updated a parked job to run it, as `docker service update --force` does.
+pub(crate) fn should_unpark(service: &Service) -> bool {
+    let Some(previous) = &service.previous_spec else { return false };
+    jobs::is_parked(&service.spec.raw)
+        && jobs::is_parked(&previous.raw)
+        && wardroom_update_author(service).is_none()
+        && !previous.task_template.runs_same_container(&service.spec.task_template)
+}
+
 /// Applies `change` to the service's spec and writes it. Returns false without writing if the service was changed or
 /// removed since it was read.
-async fn write_if_unchanged(
+pub(crate) async fn write_if_unchanged(
     engine: &Engine,
     service: &Service,
     change: impl Fn(&mut Value),

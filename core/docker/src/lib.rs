@@ -10,7 +10,7 @@
 //!   changes in it, and `lost_copies` records the files that remain on removed nodes.
 //! - `rotation` moves a Swarm's services to a new version, and `rotation_journal` stores its progress.
 //!   [`active_rotations`] lists the rotations that this process runs. `deployments` decides when a service may be
-//!   changed.
+//!   changed, and `jobs` protects those that run once.
 //! - [`sync`] syncs the secrets of a wardroom cluster into a Swarm, and `owner` labels the synced secrets.
 //! - [`read_values`] and `stack_networks` each support one command on a Swarm.
 //! - [`api`] implements Docker's API on a wardroom cluster.
@@ -25,6 +25,7 @@ pub mod api;
 mod audit_log;
 mod deployments;
 pub mod earlier_values;
+mod jobs;
 mod lost_copies;
 mod names;
 mod objects;
@@ -36,6 +37,7 @@ mod rotation_journal;
 mod service_spec;
 mod snapshot;
 mod stack_networks;
+mod stored_values;
 mod swarm;
 pub mod sync;
 #[cfg(test)]

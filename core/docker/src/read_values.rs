@@ -97,6 +97,7 @@ fn reader_spec(name: &str, image: &str, node_id: &str, secrets: &[(String, Strin
             // `cat` waits for input that never comes, which keeps the container running.
             "ContainerSpec": {
                 "Image": image, "Command": ["cat"], "OpenStdin": true, "User": "0", "StopSignal": "SIGKILL",
+                "Healthcheck": { "Test": ["NONE"] },
                 "Secrets": references.collect::<Vec<_>>(),
             },
             "RestartPolicy": { "Condition": "none" },

@@ -91,7 +91,7 @@ pub(crate) struct Journal {
     pub(crate) from_number: u32,
     pub(crate) services: Vec<RotatedService>,
     pub(crate) phase: Phase,
-    /// Whether to delete the previous version once no container has it.
+    /// Whether to delete the earlier versions once no container has them.
     #[serde(rename = "erases")]
     pub(crate) erases_old: bool,
     /// Why the rotation is rolled back, or why the previous version was not deleted. Empty if nothing went wrong.
@@ -107,6 +107,10 @@ pub(crate) struct Journal {
     /// it.
     #[serde(default)]
     pub(crate) waiting: Option<Progress>,
+    /// Docker's id of the copy of the new version that has the secret's base name. `docker stack deploy` may replace
+    /// the labels of that copy.
+    #[serde(default)]
+    pub(crate) base_id: Option<String>,
 }
 
 impl Journal {

@@ -50,6 +50,7 @@ pub(crate) fn journal(phase: Phase) -> Journal {
         began_ms: 1,
         is_config: false,
         waiting: None,
+        base_id: None,
         ended_ms: 0,
     }
 }

@@ -222,6 +222,7 @@ impl TaskSpec {
 #[serde(default, rename_all = "PascalCase")]
 pub(crate) struct RestartPolicy {
     pub(crate) condition: String,
+    pub(crate) max_attempts: u64,
 }
 
 #[derive(Default, Deserialize)]

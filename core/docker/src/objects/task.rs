@@ -44,6 +44,10 @@ impl Task {
         self.status.state == "running"
     }
 
+    pub(crate) fn has_ended(&self) -> bool {
+        self.has_exited_or_failed() || matches!(self.status.state.as_str(), "shutdown" | "orphaned" | "remove")
+    }
+
     pub(crate) fn has_failed(&self) -> bool {
         matches!(self.status.state.as_str(), "failed" | "rejected")
     }

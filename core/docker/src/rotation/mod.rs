@@ -5,6 +5,7 @@
 //! progress in the journal, a label on the new version, so that any process can run the next round. Waiting is not a
 //! failure, and never causes a rollback.
 
+pub(crate) mod erase;
 pub(crate) mod step;
 #[cfg(test)]
 mod tests;
@@ -16,6 +17,7 @@ use jiff::Timestamp;
 use tokio::time::Instant;
 use wardroom_api::StuckRollback;
 use wardroom_engine::{Engine, EngineError};
+use wardroom_keys::SecretBytes;
 
 use self::step::{Rotation, Step, UpdateProgress, colon_suffix};
 use crate::audit_log;
@@ -23,7 +25,7 @@ use crate::deployments::{self, Obstacle};
 use crate::names::VersionName;
 use crate::objects::{FileChange, Service};
 use crate::rotation_journal::{Journal, Phase, Progress, RotatedService};
-use crate::snapshot::{EngineObjects, Poller, runs_once};
+use crate::snapshot::{EngineObjects, Poller};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// How long a rotation may go without progress, in addition to the delays that a service's own settings require.
@@ -110,19 +112,20 @@ fn stall_time_limit(service: &Service) -> Duration {
     PROGRESS_TIMEOUT.saturating_add(Duration::from_millis(service.spec.longest_pause_ms()))
 }
 
-/// Runs the rotation until it is over, and returns its final journal.
+/// Runs the rotation until it is over, and returns its final journal. A resumed rotation has no `new_value`.
 ///
 /// Gives up with an error if, for all of [`PROGRESS_TIMEOUT`], the rotation has been waiting for an operator or
 /// requests to Docker have failed.
 pub(crate) async fn run(
     poller: &Poller,
     new_version: &VersionName,
+    new_value: Option<&SecretBytes>,
     mut journal: Journal,
 ) -> Result<Journal, RotationError> {
     let mut timers = StallTimers::default();
     let mut deadline = Instant::now() + PROGRESS_TIMEOUT;
     while !journal.is_over() {
-        let temporary_error = match read_and_advance(poller, new_version, &mut journal, &mut timers).await {
+        let temporary_error = match read_and_advance(poller, new_version, new_value, &mut journal, &mut timers).await {
             Ok(Round::Changed) => continue,
             Ok(Round::Waiting(progress)) if progress.needs_operator => Some(RotationError::Blocked(progress.text)),
             Ok(Round::Waiting(_)) => None,
@@ -146,6 +149,7 @@ pub(crate) async fn run(
 async fn read_and_advance(
     poller: &Poller,
     new_version: &VersionName,
+    new_value: Option<&SecretBytes>,
     journal: &mut Journal,
     timers: &mut StallTimers,
 ) -> Result<Round, RotationError> {
@@ -161,7 +165,7 @@ async fn read_and_advance(
     }
 
     let rotation = Rotation { docker: &snapshot.docker, secret, new_id: &new_version.id, journal: stored_journal };
-    let (round, new_journal) = advance(&poller.engine, rotation, new_version, timers).await?;
+    let (round, new_journal) = advance(&poller.engine, rotation, new_version, new_value, timers).await?;
     *journal = new_journal;
     Ok(round)
 }
@@ -191,12 +195,13 @@ pub(crate) async fn advance(
     engine: &Engine,
     rotation: Rotation<'_>,
     new_version: &VersionName,
+    new_value: Option<&SecretBytes>,
     timers: &mut StallTimers,
 ) -> Result<(Round, Journal), RotationError> {
     let old_phase = rotation.journal.phase;
     let mut journal = rotation.journal.clone();
     let outcome = if old_phase == Phase::Erasing {
-        erase_old_version(engine, rotation.docker, &mut journal, timers).await?
+        erase::advance(engine, rotation, new_value, &mut journal, timers).await?
     } else {
         move_services(engine, rotation, new_version, &mut journal.services, timers).await
     };
@@ -391,7 +396,7 @@ async fn move_service(
 ) -> Result<(), EngineError> {
     let journal = rotation.journal;
     let files_to_move = rotation.files_to_move(&service.spec);
-    let was_updated = deployments::update_files(engine, service, &journal.id, |file_name, version| {
+    let was_updated = deployments::update_files(engine, rotation.docker, service, &journal.id, |file_name, version| {
         if files_to_move.get(file_name) != Some(version) {
             FileChange::Keep
         } else if journal.is_rollback() {
@@ -418,57 +423,4 @@ async fn move_service(
     }
     entry.update_count += 1;
     Ok(())
-}
-
-/// Deletes the secret's old version, which takes several calls. It first waits until no container has the version. Then
-/// it drops the previous specs that use the version, one service per call, so that no rollback can return to it.
-///
-/// If the version cannot be deleted, the journal records why, and the phase ends anyway.
-async fn erase_old_version(
-    engine: &Engine,
-    docker: &EngineObjects,
-    journal: &mut Journal,
-    timers: &mut StallTimers,
-) -> Result<PhaseOutcome, EngineError> {
-    let old_version = journal.from.clone();
-    if let Some(host) = docker.host_with_version(&old_version.id) {
-        let waited = timers.erasing_since.get_or_insert_with(Instant::now).elapsed();
-        if waited < PROGRESS_TIMEOUT {
-            let text = format!("a container on {host} still has {}", old_version.name);
-            return Ok(PhaseOutcome::waiting(Progress { text, needs_operator: false }));
-        }
-        give_up_erasing(journal, &format!("a container on {host} still has it, or the node is not responding"));
-        return Ok(PhaseOutcome::Finished);
-    }
-
-    for service in docker.services.iter().filter(|service| service.previous_spec_has_version(&old_version.id)) {
-        // The previous spec is dropped by writing the service again, and that is skipped in two cases. A service that
-        // runs only once, such as a job, would run again. And if the current spec uses the old version too, Docker
-        // refuses to delete that version anyway.
-        if runs_once(docker, service) || service.spec.has_version(&old_version.id) {
-            continue;
-        }
-        if let Some(obstacle) = deployments::update_in_progress(docker, service) {
-            let text = format!("{} {obstacle}", service.spec.name);
-            return Ok(PhaseOutcome::waiting(Progress { text, needs_operator: obstacle.needs_operator() }));
-        }
-        deployments::drop_previous_spec(engine, service).await?;
-        return Ok(PhaseOutcome::Unfinished(Round::Changed));
-    }
-
-    let path = format!("/{}/{}", journal.collection(), old_version.id);
-    match engine.delete(&path).await {
-        Ok(()) => {}
-        // Docker refuses the deletion, for example because a service still uses the version.
-        Err(refusal) if refusal.status() == Some(400) => give_up_erasing(journal, &refusal.to_string()),
-        Err(error) if error.is_not_found() => {}
-        Err(error) => return Err(error),
-    }
-    Ok(PhaseOutcome::Finished)
-}
-
-/// Records in the journal that the old version stays in Docker, and why.
-fn give_up_erasing(journal: &mut Journal, reason: &str) {
-    journal.failure_reason = format!("{} was not removed: {reason}", journal.from.name);
-    journal.erases_old = false;
 }

@@ -8,11 +8,12 @@ use std::collections::BTreeMap;
 
 use super::MoveError;
 use crate::deployments::{self, Obstacle};
+use crate::jobs::runs_once;
 use crate::names::VersionName;
 use crate::objects::{Service, ServiceSpec, Task};
 use crate::rotation_journal::{Journal, RotatedService};
+use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::VersionedSecret;
-use crate::snapshot::{EngineObjects, runs_once};
 
 /// How many tasks may fail with the new version before the rotation fails.
 const FAILURES_MAX: usize = 3;
@@ -85,7 +86,7 @@ impl<'a> Rotation<'a> {
         self.secret.files_to_rotate(spec, self.journal.from_number, Some(self.new_id))
     }
 
-    fn needs_update(self, spec: &ServiceSpec) -> bool {
+    pub(super) fn needs_update(self, spec: &ServiceSpec) -> bool {
         !self.files_to_move(spec).is_empty()
     }
 

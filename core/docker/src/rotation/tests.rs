@@ -101,9 +101,9 @@ fn no_service_is_changed_during_a_deployment() {
         ("completed", "move"),
         ("rollback_completed", "move"),
         ("updating", "wait: Deployment"),
-        ("paused", "wait: PausedDeployment"),
+        ("paused", "move"),
         ("rollback_started", "wait: Rollback"),
-        ("rollback_paused", "wait: PausedRollback"),
+        ("rollback_paused", "move"),
     ] {
         // It makes no difference whether the deployment has replaced the rotation's own update.
         for journal in [journal(Phase::Rolling), after_update(Phase::Rolling)] {
@@ -111,6 +111,9 @@ fn no_service_is_changed_during_a_deployment() {
         }
         let back = step(&after_update(Phase::RollingBack), deployed("new", "old", state), &running(["new"; 2]));
         assert_eq!(back, expected);
+    }
+    for (state, expected) in [("paused", "wait: PausedDeployment"), ("rollback_paused", "wait: PausedRollback")] {
+        assert_eq!(step(&journal(Phase::Rolling), deployed("old", "new", state), &running(["old", "new"])), expected);
     }
     let paused_node = step_on("pause", &journal(Phase::Rolling), deployed("old", "old", ""), &running(["old"; 2]));
     assert_eq!(paused_node, r#"wait: PausedNode { hostname: "w2" }"#);
@@ -219,4 +222,15 @@ fn the_time_limit_follows_the_settings_of_the_service() {
     assert_eq!(minutes(Value::Null), 10);
     assert_eq!(minutes(json!({ "Monitor": quarter_ns })), 25);
     assert_eq!(minutes(json!({ "Delay": quarter_ns })), 40);
+}
+
+#[test]
+fn a_replica_that_docker_does_not_restart_is_not_waited_for() {
+    let mut tasks = [task("old", "running"), task("old", "complete")];
+    (tasks[0]["Slot"], tasks[1]["Slot"]) = (json!(1), json!(2));
+    for (condition, expected) in [("any", "wait: Starting"), ("on-failure", "move"), ("none", "not concerned")] {
+        let mut service = deployed("old", "old", "");
+        service["Spec"]["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": condition });
+        assert_eq!(step(&journal(Phase::Rolling), service, &tasks), expected);
+    }
 }

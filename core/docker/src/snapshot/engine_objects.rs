@@ -162,28 +162,6 @@ impl EngineObjects {
     }
 }
 
-/// Whether the service is meant to run only once, so that an update would run it again.
-///
-/// That applies to jobs, and to services whose tasks have all ended and will not be restarted. It does not apply to
-/// services that are starting, or that Docker keeps restarting.
-pub(crate) fn runs_once(docker: &EngineObjects, service: &Service) -> bool {
-    if service.spec.mode.is_job() {
-        return true;
-    }
-    let Some(newest_task) = docker.tasks_of(&service.id).max_by_key(|task| task.created_at.unix_ms) else {
-        return false;
-    };
-    if docker.tasks_of(&service.id).any(Task::is_wanted) {
-        return false;
-    }
-
-    match service.spec.task_template.restart_policy.condition.as_str() {
-        "none" => true,
-        "on-failure" => newest_task.status.state == "complete",
-        _ => false,
-    }
-}
-
 pub(super) fn count(items: impl Iterator) -> u32 {
     u32::try_from(items.count()).unwrap_or(u32::MAX)
 }

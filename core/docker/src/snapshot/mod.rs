@@ -17,7 +17,7 @@ use wardroom_api::ClusterObject;
 use wardroom_api::v1::{Kind, ManagerLost, ManagerStatus, Object, Plan, PlanStep};
 use wardroom_engine::EngineError;
 
-pub(crate) use self::engine_objects::{EngineObjects, TaskCounts, runs_once};
+pub(crate) use self::engine_objects::{EngineObjects, TaskCounts};
 pub(crate) use self::poller::{EVENT_DELAY, Poller};
 
 /// The result of one read of the Swarm.

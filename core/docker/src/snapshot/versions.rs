@@ -10,10 +10,11 @@ use wardroom_engine::objects::Labels;
 
 use super::EngineObjects;
 use crate::names::{
-    CONFIG_PREFIX, REVOKED_LABEL, SECRET_LABEL, VERSION_LABEL, VersionName, collection, display_name, id_from_name,
+    CONFIG_PREFIX, REVOKED_LABEL, SECRET_LABEL, STACK_LABEL, VERSION_LABEL, VersionName, collection, display_name,
+    id_from_name, is_internal_label,
 };
 use crate::objects::{Secret, ServiceSpec};
-use crate::owner::{Owner, OwnerLabel};
+use crate::owner::{OWNER_LABEL, Owner, OwnerLabel};
 use crate::rotation_journal::{Journal, ROTATION_LABEL};
 
 /// One Docker secret or config, as a version of a wardroom secret.
@@ -43,6 +44,14 @@ impl Version {
 
     pub(crate) fn labels(&self) -> &Labels {
         &self.docker.spec.labels
+    }
+
+    /// The labels that the next version gets. With the stack's label, `docker stack rm` would delete a value that no
+    /// stack file has.
+    pub(crate) fn inherited_labels(&self) -> Labels {
+        let mut labels = self.labels().clone();
+        labels.retain(|label, _| !is_internal_label(label) && label != STACK_LABEL);
+        labels
     }
 
     pub(crate) fn is_revoked(&self) -> bool {
@@ -239,9 +248,32 @@ pub(crate) fn group(objects: &[Secret], prefix: &str) -> BTreeMap<String, Versio
     }
 
     for secret in secrets.values_mut() {
-        // A secret that a wardroom cluster syncs can have its current version twice, for example as both `db_v3` and
-        // `db`. The copy named `db` has no journal. Sort it first, so that the copy with the journal counts as latest.
+        if let Some((position, number)) = number_of_recreated_base(secret) {
+            secret.versions[position].number = number;
+        }
+        // A secret can have its current version twice, for example as both `db_v3` and `db`.
+        // The copy named `db` has no journal. Sort it first, so that the copy with the journal counts as latest.
         secret.versions.sort_by_key(|version| (version.number, version.journal.is_some()));
     }
     secrets
+}
+
+/// Finds the position and the number of the version with the base name, if it has no labels and is not the first one.
+/// It is either a rotation's copy whose labels a deployment has replaced, or a value that somebody has stored since.
+fn number_of_recreated_base(secret: &VersionedSecret) -> Option<(usize, u32)> {
+    let position = secret
+        .versions
+        .iter()
+        .position(|version| !version.docker.is_removed() && !version.labels().contains_key(SECRET_LABEL))?;
+    let base = &secret.versions[position].docker;
+    let earlier =
+        secret.stored_versions().filter(|version| version.docker.created_at.unix_ms < base.created_at.unix_ms);
+    let previous = earlier.max_by_key(|version| version.number)?;
+    match &previous.journal {
+        Some(journal) if journal.base_id.as_ref() == Some(&base.id) => Some((position, previous.number)),
+        // A running rotation or a sync service replaces that value.
+        Some(journal) if journal.is_running() || journal.ended_ms > base.created_at.unix_ms => None,
+        _ => (secret.owner().is_none() || base.spec.labels.contains_key(OWNER_LABEL))
+            .then_some((position, previous.number + 1)),
+    }
 }

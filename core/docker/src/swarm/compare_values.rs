@@ -1,53 +1,20 @@
 //! Finds out which version of a secret has a given value.
-//!
-//! Docker never returns a secret's value, and this crate stores no digests. But Docker can be made to compare values:
-//! it accepts an update of a secret that repeats the same data, and refuses an update with any other data.
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
-use serde_json::json;
 use tonic::Status;
 use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanCheck};
 use wardroom_engine::Engine;
 use wardroom_keys::SecretBytes;
-use zeroize::Zeroizing;
 
 use crate::earlier_values::DEPLOYED_LABEL;
-use crate::snapshot::versions::{Version, VersionedSecret};
+use crate::snapshot::versions::VersionedSecret;
+use crate::stored_values::has_value;
 
 /// Whether the secret's current version has this value.
 pub(crate) async fn is_current(engine: &Engine, secret: &VersionedSecret, value: &SecretBytes) -> Result<bool, Status> {
     match secret.current() {
         Some(current) => has_value(engine, secret, current, value).await,
         None => Ok(false),
-    }
-}
-
-/// Whether the version has this value.
-///
-/// Docker never returns a secret's value, so this sends the value in an update of the secret. Docker accepts that
-/// update if the value is the same, and refuses it otherwise. Neither case changes the value.
-async fn has_value(
-    engine: &Engine,
-    secret: &VersionedSecret,
-    version: &Version,
-    value: &SecretBytes,
-) -> Result<bool, Status> {
-    let data = Zeroizing::new(STANDARD.encode(value.expose()));
-    if secret.is_config() {
-        return Ok(version.docker.spec.config_data == *data);
-    }
-
-    let path = format!("secrets/{}", version.docker.id);
-    let edit = engine.edit(&path, |spec| {
-        spec["Data"] = json!(*data);
-        true // Always send the update.
-    });
-    match edit.await {
-        Ok(_) => Ok(true),
-        Err(error) if error.mentions("only updates to Labels are allowed") => Ok(false),
-        Err(error) => Err(error.into()),
     }
 }
 
@@ -115,7 +82,7 @@ fn warning(check: ValueCheck<'_>) -> PlanCheck {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::Value;
+    use serde_json::{Value, json};
 
     use super::*;
     use crate::names::{REVOKED_LABEL, VERSION_LABEL};

@@ -94,11 +94,16 @@ impl Swarm {
     pub(super) async fn list(&self, request: v1::ListRequest) -> CallResult<v1::ListResponse> {
         let snapshot = self.snapshot().await?;
         let selection = Selection::resolve(&snapshot, &request)?;
-        let objects = snapshot
+        let mut objects: Vec<v1::Object> = snapshot
             .of_kind(request.kind())
             .filter(|object| selection.passes_filters(object) && selection.has_requested_id(object))
             .cloned()
             .collect();
+        // The snapshot orders ids as text, which puts audit record 10 before record 9.
+        objects.sort_by_key(|object| match &object.kind {
+            Some(object::Kind::Audit(record)) => record.sequence,
+            _ => 0,
+        });
         Ok(v1::ListResponse { index: snapshot.index, objects, ..Default::default() })
     }
 

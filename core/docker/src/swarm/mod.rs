@@ -29,6 +29,7 @@ use wardroom_api::v1::control_server::{Control, ControlServer};
 use wardroom_api::v1::{self, PlanAction};
 use wardroom_api::{Rpc, RpcRequest};
 use wardroom_engine::{Engine, json};
+use wardroom_keys::SecretBytes;
 
 use crate::active_rotations::{self, ActiveRotation};
 use crate::names::VersionName;
@@ -188,22 +189,33 @@ impl Swarm {
     }
 
     /// Runs a rotation until it is over, and sends heartbeats meanwhile, so that other clients see that it is running.
-    async fn run_rotation(&self, new_version: &VersionName, journal: Journal) -> Result<Journal, RotationError> {
+    async fn run_rotation(
+        &self,
+        new_version: &VersionName,
+        new_value: Option<SecretBytes>,
+        journal: Journal,
+    ) -> Result<Journal, RotationError> {
         let collection = journal.collection();
         tokio::select! {
-            result = rotation::run(&self.poller, new_version, journal) => result,
+            result = rotation::run(&self.poller, new_version, new_value.as_ref(), journal) => result,
             never = Journal::send_heartbeats(&self.engine, collection, &new_version.id) => match never {},
         }
     }
 
     /// Runs a rotation in a background task, and drops `guard` when the rotation ends. If the rotation fails, the error
     /// message is recorded in `active_rotations`.
-    fn spawn_rotation(&self, guard: ActiveRotation, new_version: VersionName, journal: Journal) {
+    fn spawn_rotation(
+        &self,
+        guard: ActiveRotation,
+        new_version: VersionName,
+        new_value: Option<SecretBytes>,
+        journal: Journal,
+    ) {
         let swarm = self.clone();
         tokio::spawn(async move {
             // If this run begins with a rollback, an operator has cancelled the rotation or resumed its rollback.
             let was_cancelled = journal.is_rollback();
-            let result = swarm.run_rotation(&new_version, journal).await;
+            let result = swarm.run_rotation(&new_version, new_value, journal).await;
             if let Some(failure) = describe_failure(&new_version.name, result, was_cancelled) {
                 active_rotations::record_failure(failure);
             }

@@ -5,17 +5,19 @@ use std::collections::BTreeSet;
 
 use sha2::{Digest, Sha256};
 use tonic::Status;
-use wardroom_api::StackWarning;
 use wardroom_api::plural::plural;
 use wardroom_api::v1::{self, CheckLevel, Plan, PlanAction, PlanCheck, PlanStep, value};
+use wardroom_api::{PARKED_CONSTRAINT, StackWarning};
 use wardroom_keys::{Placeholder, hex};
 
 use crate::deployments;
-use crate::names::STACK_LABEL;
+use crate::jobs::{self, runs_once};
+use crate::names::{STACK_LABEL, display_name};
 use crate::objects::{Service, Task};
+use crate::rotation::erase;
 use crate::rotation_journal::{Journal, RotatedService};
-use crate::snapshot::versions::VersionedSecret;
-use crate::snapshot::{EngineObjects, SwarmSnapshot, TaskCounts, runs_once};
+use crate::snapshot::versions::{Version, VersionedSecret};
+use crate::snapshot::{EngineObjects, SwarmSnapshot, TaskCounts};
 
 /// The plan for a rotation or revocation, and the services to change if it is carried out.
 pub(crate) struct PlannedChange {
@@ -70,7 +72,7 @@ pub(crate) fn rotated_services(docker: &EngineObjects, secret: &VersionedSecret)
 struct Warnings {
     run_once: Vec<String>,
     lack_tasks: Vec<String>,
-    stop_only_task: Vec<String>,
+    parked: Vec<String>,
     lack_health_check: Vec<String>,
     lack_digest: Vec<String>,
     stacks: BTreeSet<String>,
@@ -84,9 +86,7 @@ impl Warnings {
         if counts.running < counts.wanted {
             self.lack_tasks.push(name.clone());
         }
-        if counts.wanted == 1 && !deployments::starts_new_task_first(service) {
-            self.stop_only_task.push(name.clone());
-        }
+
         if container.healthcheck.is_none() {
             self.lack_health_check.push(name.clone());
         }
@@ -102,11 +102,15 @@ impl Warnings {
     /// `web, api: already runs fewer tasks than it should`. `stack_warning` says what the next deployment of the
     /// stacks would do.
     fn into_checks(self, stack_warning: &str) -> Vec<PlanCheck> {
+        let parked = format!(
+            "is parked once it has finished, and runs again only with its next deployment or `docker service update \
+             --constraint-rm {PARKED_CONSTRAINT}`"
+        );
         let mut checks = Vec::new();
         for (names, text) in [
-            (self.run_once, "runs once, so it is skipped and keeps its version"),
+            (self.run_once, "runs once, so it is not restarted and keeps its version"),
             (self.lack_tasks, "already runs fewer tasks than it should"),
-            (self.stop_only_task, "is down while its only task is replaced; use two replicas or `order: start-first`"),
+            (self.parked, &parked),
             (self.lack_health_check, "no health check: a task counts as healthy after the monitor time"),
             (self.lack_digest, "the image has no digest: new tasks may get another image"),
         ] {
@@ -125,17 +129,19 @@ impl Warnings {
 /// Plans replacing the tasks of every service that uses one of these versions.
 ///
 /// Each service gets a step with `action` and `detail`. `stack_warning` says what the next deployment of the services'
-/// stacks would do.
+/// stacks would do. `parks` says whether a job gives up its version.
 fn plan_replacement(
     snapshot: &SwarmSnapshot,
     version_ids: &[String],
     action: PlanAction,
     detail: &str,
     stack_warning: &str,
+    parks: impl Fn(&Service) -> bool,
 ) -> PlannedChange {
     let mut steps = Vec::new();
     let mut services = Vec::new();
     let mut warnings = Warnings::default();
+    let mut checks = Vec::new();
     // Hash the versions and services that the plan depends on. If this hash (the "basis") is different by the time the
     // operator confirms the plan, the plan is out of date.
     let mut basis = Sha256::new();
@@ -147,12 +153,18 @@ fn plan_replacement(
         }
         basis.update(format!("{} {}", service.id, service.version.index));
         if runs_once(&snapshot.docker, service) {
-            warnings.run_once.push(service.spec.name.clone());
+            if parks(service) {
+                warnings.parked.push(service.spec.name.clone());
+                services.push(RotatedService::new(service, files));
+            } else {
+                warnings.run_once.push(service.spec.name.clone());
+            }
             continue;
         }
 
         let counts = snapshot.docker.task_counts(&service.id);
         warnings.add_risks(service, &counts);
+        checks.extend(deployments::outage_warning(&snapshot.docker, service).map(warning));
         steps.push(PlanStep {
             action: action.into(),
             subject: format!("service {}", service.spec.name),
@@ -162,7 +174,7 @@ fn plan_replacement(
     }
 
     let basis = hex(&basis.finalize()[..8]);
-    let checks = warnings.into_checks(stack_warning);
+    checks.extend(warnings.into_checks(stack_warning));
     PlannedChange { plan: Plan { basis, checks, ..snapshot.plan(steps) }, services }
 }
 
@@ -184,25 +196,41 @@ pub(crate) fn first_free_version(docker: &EngineObjects, secret: &VersionedSecre
 /// `erases_old` says whether the rotation deletes the old version at its end.
 pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases_old: bool) -> PlannedChange {
     let docker = &snapshot.docker;
-    let effect_of_deploy = if erases_old {
-        "fails if the old version is `external`, and restores it if it has a `file`"
-    } else {
-        "restores the old version"
-    };
+    let from_number = secret.latest().map(|latest| latest.number).unwrap_or_default();
+    let erased = if erases_old { erase::old_versions(docker, secret, from_number) } else { Vec::new() };
+    let base_name = display_name(&secret.name);
+    let is_base = |version: &Version| version.docker.spec.name == base_name;
+    let renews_base = erases_old && (erased.iter().copied().any(is_base) || !secret.stored_versions().any(is_base));
     let (_, new_name) = first_free_version(docker, secret, secret.next_number());
-    let stack_warning = format!(
-        "{effect_of_deploy}; write `external: true` and `name: {new_name}` in the stack file, or use \
-         `wardroom stack deploy`, which keeps the new version"
-    );
-    let detail = "with the new version in the same files";
-    let mut change = plan_replacement(snapshot, &secret.version_ids(), PlanAction::Restart, detail, &stack_warning);
+    let stack_warning = if renews_base {
+        format!("keeps the new value if the stack names {base_name} as `external`, and fails if its `file` is outdated")
+    } else {
+        format!(
+            "restores the old version; to keep the new one, rotate with --erase-old, or write `external: true` and \
+             `name: {new_name}` in the stack file"
+        )
+    };
+    let detail = "with the new version in the same files; a deployment meanwhile can stop them all";
+    let mut change =
+        plan_replacement(snapshot, &secret.version_ids(), PlanAction::Restart, detail, &stack_warning, |_| erases_old);
+    let mut add_step = |action: PlanAction, subject: &str, detail: &str| {
+        change.plan.steps.push(PlanStep { action: action.into(), subject: subject.into(), detail: detail.into() });
+    };
+    for old in erased {
+        add_step(
+            PlanAction::Destroy,
+            &old.docker.spec.name,
+            "its value is deleted from Docker, and cannot be restored",
+        );
+    }
+    if renews_base {
+        add_step(PlanAction::Create, base_name, "with the new value, for the next deployment");
+    }
 
     // `plan_replacement` has listed all files with any version of the secret, but a rotation may switch only some.
     change.services = rotated_services(docker, secret);
     for service in change.services.iter().filter_map(|entry| docker.service(&entry.id)) {
-        if let Some(text) = deployments::rotation_warning(docker, service) {
-            change.plan.checks.push(warning(text));
-        }
+        change.plan.checks.extend(deployments::rotation_warning(docker, service).map(warning));
     }
 
     if let Some(owner) = secret.owner() {
@@ -232,7 +260,14 @@ pub(super) fn plan_revocation(
     revokes_all: bool,
 ) -> PlannedChange {
     let stack_warning = "restores the revoked value; `wardroom stack deploy` does not";
-    let mut change = plan_replacement(snapshot, version_ids, PlanAction::Cut, "without the secret", stack_warning);
+    let mut change = plan_replacement(
+        snapshot,
+        version_ids,
+        PlanAction::Cut,
+        "without the secret, so the service may fail",
+        stack_warning,
+        |job| !jobs::is_at_work(&snapshot.docker, job),
+    );
     if let Some(owner) = secret.owner() {
         change.block(owner.refusal(&secret.name));
     }

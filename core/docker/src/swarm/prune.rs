@@ -62,6 +62,13 @@ fn plan_step(secret: &VersionedSecret, old_version: &OldVersion<'_>) -> v1::Plan
     let subject = format!("{} (version {} of {})", version.docker.spec.name, version.number, secret.name);
     let (action, detail) = match &old_version.reason_to_keep {
         Some(reason) => (PlanAction::Keep, format!("stays: {reason}")),
+        None if version.is_revoked() => {
+            (PlanAction::Destroy, "a stack file with this revoked value is then no longer recognized".to_owned())
+        }
+        None if version.docker.spec.name == secret.name => (
+            PlanAction::Destroy,
+            "`docker stack deploy` then fails on this name, or restores it from its file".to_owned(),
+        ),
         None => (PlanAction::Destroy, "no service needs this version".to_owned()),
     };
     v1::PlanStep { action: action.into(), subject, detail }

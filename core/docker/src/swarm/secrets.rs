@@ -4,8 +4,6 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base64::Engine as _;
-use base64::engine::general_purpose::STANDARD;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::Status;
@@ -13,21 +11,22 @@ use wardroom_api::VersionScope;
 use wardroom_api::audit::Event;
 use wardroom_api::plural::plural;
 use wardroom_api::v1::{self, RotationAction, value};
-use wardroom_engine::json;
+
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex, password};
 
 use super::plan::{first_free_version, placeholder_refusal, plan_revocation, plan_rotation, services_using};
 use super::{CallResult, Swarm, check_plan_is_as_confirmed, compare_values, not_found, relabel, unsupported_by_docker};
 use crate::active_rotations::{self, ActiveRotation};
-use crate::audit_log;
 use crate::earlier_values::DEPLOYED_LABEL;
-use crate::names::{REVOKED_LABEL, VersionName, collection, display_name, is_internal_label, version_labels};
-use crate::objects::{Created, FileChange, change_files};
+use crate::names::{REVOKED_LABEL, VersionName, display_name, version_labels};
+use crate::objects::{FileChange, change_files};
 use crate::owner::OwnerLabel;
 use crate::rotation::{self, is_abandoned};
 use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL, RotatedService};
-use crate::snapshot::held_secrets;
 use crate::snapshot::versions::{Version, VersionedSecret};
+use crate::snapshot::{EngineObjects, held_secrets};
+use crate::stored_values::{self, decode_config};
+use crate::{audit_log, jobs};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
 /// What the error says that Docker lacks, when a user tries to roll a secret back to an earlier value.
@@ -74,24 +73,6 @@ pub(crate) struct StartedRotation {
 }
 
 impl Swarm {
-    /// Creates the Docker secret or config `docker_name`, as a version of `secret_name`. Returns Docker's id for it.
-    pub(crate) async fn create_docker_secret(
-        &self,
-        secret_name: &str,
-        docker_name: &str,
-        value: &SecretBytes,
-        labels: BTreeMap<String, String>,
-        templating: &Value,
-    ) -> CallResult<String> {
-        let mut body = json!({ "Name": docker_name, "Data": STANDARD.encode(value.expose()), "Labels": labels });
-        if templating.is_object() {
-            body["Templating"] = templating.clone();
-        }
-        let response = self.engine.post(&format!("/{}/create", collection(secret_name)), &body).await;
-        json::wipe(body);
-        Ok(json::read::<Created>(&response?).id)
-    }
-
     pub(super) async fn create_secret(&self, request: v1::CreateSecretRequest) -> CallResult<v1::CreateSecretResponse> {
         let name = request.name;
         // Check for an existing secret here, because Docker would miss some. After a rotation, `db` may exist in Docker
@@ -121,7 +102,8 @@ impl Swarm {
             "" => Value::Null,
             driver => json!({ "Name": driver }),
         };
-        let version_id = self.create_docker_secret(&name, display_name(&name), &value, labels, &templating).await?;
+        let version_id =
+            stored_values::create(&self.engine, &name, display_name(&name), &value, labels, &templating).await?;
         self.audit("secret.create", &name).await;
 
         let snapshot = self.snapshot().await?;
@@ -187,7 +169,7 @@ impl Swarm {
         let StartedRotation { guard, new_version, journal } =
             self.begin_rotation(&secret, new, change.services).await?;
         let rotation_id = journal.id.clone();
-        self.spawn_rotation(guard, new_version, journal);
+        self.spawn_rotation(guard, new_version, request.erase_old.then_some(value), journal);
         let index = self.refresh_and_get_index().await;
         Ok(v1::RotateSecretResponse { plan: Some(change.plan), rotation_id, version, version_name, index })
     }
@@ -207,8 +189,7 @@ impl Swarm {
         };
         let journal = new_journal(secret, latest, services, new.erases_old);
 
-        let mut labels = latest.labels().clone();
-        labels.retain(|label, _| !is_internal_label(label));
+        let mut labels = latest.inherited_labels();
         labels.extend(new.labels);
         labels.extend(version_labels(display_name(&secret.name), new.number));
         labels.insert(ROTATION_LABEL.to_owned(), journal.to_json());
@@ -218,7 +199,7 @@ impl Swarm {
         // read in between could find a rotation that nobody seems to be running.
         let guard = ActiveRotation::begin(&journal.id).ok_or_else(|| Status::internal("two rotations have one id"))?;
         let templating = &latest.docker.spec.templating;
-        let id = self.create_docker_secret(&secret.name, &new.name, new.value, labels, templating).await?;
+        let id = stored_values::create(&self.engine, &secret.name, &new.name, new.value, labels, templating).await?;
         self.audit_event(Event::RotatedOnSwarm { secret: &secret.name, from: &journal.from.name, to: &new.name }).await;
         Ok(StartedRotation { guard, new_version: VersionName { id, name: new.name }, journal })
     }
@@ -248,7 +229,7 @@ impl Swarm {
             if revokes_all {
                 self.end_rotation_for_revocation(&secret).await?;
             }
-            self.remove_from_services(&change.services, &version_ids).await?;
+            self.remove_from_services(&snapshot.docker, &change.services, &version_ids).await?;
             self.mark_as_revoked(&to_revoke).await?;
         }
         let index = self.refresh_and_get_index().await;
@@ -266,10 +247,18 @@ impl Swarm {
     }
 
     /// Removes the files with these versions from the services, in a way that no rollback can undo.
-    async fn remove_from_services(&self, services: &[RotatedService], version_ids: &[String]) -> CallResult<()> {
+    async fn remove_from_services(
+        &self,
+        docker: &EngineObjects,
+        services: &[RotatedService],
+        version_ids: &[String],
+    ) -> CallResult<()> {
         for service in services {
             let path = format!("services/{}", service.id);
             let edit = self.engine.edit(&path, |spec| {
+                if docker.service(&service.id).is_some_and(|service| jobs::runs_once(docker, service)) {
+                    jobs::park(spec);
+                }
                 change_files(spec, &|_file_name, version| {
                     if version_ids.contains(&version.id) { FileChange::Remove } else { FileChange::Keep }
                 })
@@ -397,7 +386,7 @@ impl Swarm {
         // `begin` returns `None` if this process is already running the rotation. There is nothing to resume then, and
         // a rollback can start only after that run has stopped.
         if let Some(guard) = ActiveRotation::begin(&journal.id) {
-            self.spawn_rotation(guard, new_version, journal);
+            self.spawn_rotation(guard, new_version, None, journal);
         } else if journal.phase == Phase::RollingBack {
             self.spawn_rollback_when_stopped(new_version, journal);
         }
@@ -452,7 +441,7 @@ impl Swarm {
                     None => tokio::time::sleep(Duration::from_millis(200)).await,
                 }
             };
-            swarm.spawn_rotation(guard, new_version, journal);
+            swarm.spawn_rotation(guard, new_version, None, journal);
             // Read the Swarm now, so that watching clients see at once that the rollback is running.
             swarm.refresh_and_get_index().await;
         });
@@ -477,6 +466,7 @@ fn new_journal(secret: &VersionedSecret, from: &Version, services: Vec<RotatedSe
         services,
         is_config: secret.is_config(),
         waiting: None,
+        base_id: None,
     }
 }
 
@@ -513,8 +503,4 @@ fn earlier_config_data(secret: &VersionedSecret, number: u32) -> CallResult<Vec<
         Some(version) => decode_config(version),
         None => Err(not_found("kept version", &format!("{}@{number}", secret.name))),
     }
-}
-
-fn decode_config(version: &Version) -> CallResult<Vec<u8>> {
-    STANDARD.decode(&version.docker.spec.config_data).map_err(|error| Status::internal(error.to_string()))
 }

@@ -1,5 +1,9 @@
 //! Decides whether a service in wardroom that syncs secrets into a Docker Swarm may use a given name there.
 
+use std::collections::BTreeMap;
+
+use wardroom_api::TAKE_OVER_LABEL;
+
 use super::SyncedFile;
 use crate::names::{CONFIG_PREFIX, SECRET_LABEL, display_name};
 use crate::owner::Owner;
@@ -10,6 +14,31 @@ use crate::{audit_log, lost_copies};
 /// The maximum length of a synced secret's name. Docker allows 64 characters, and the rest is reserved for a version
 /// suffix such as `_v12`.
 const NAME_MAX: usize = 57;
+
+/// The names whose values in the Swarm the operator has allowed to replace, unless another service syncs them.
+pub enum TakeOver {
+    None,
+    Only(Vec<String>),
+    All,
+}
+
+impl TakeOver {
+    pub fn new(is_requested: bool, service_labels: &BTreeMap<String, String>) -> Self {
+        match service_labels.get(TAKE_OVER_LABEL) {
+            _ if !is_requested => Self::None,
+            Some(names) => Self::Only(names.split(',').map(str::to_owned).collect()),
+            None => Self::All,
+        }
+    }
+
+    pub(super) fn allows(&self, name: &str) -> bool {
+        match self {
+            Self::None => false,
+            Self::Only(names) => names.iter().any(|allowed| allowed == display_name(name)),
+            Self::All => true,
+        }
+    }
+}
 
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 pub(super) enum Refusal {

@@ -11,10 +11,11 @@ use std::collections::BTreeSet;
 
 use super::copies::Copies;
 use crate::deployments;
+use crate::jobs::{self, runs_once};
 use crate::names::{VersionName, display_name};
 use crate::objects::Service;
+use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
-use crate::snapshot::{EngineObjects, runs_once};
 
 /// One change to the Swarm that cleans up a secret.
 pub(super) enum Chore<'a> {
@@ -25,6 +26,8 @@ pub(super) enum Chore<'a> {
     Remove { service: &'a Service, from: BTreeSet<String> },
     /// Overwrites the service's previous spec, so that no rollback can return to a version that is about to be deleted.
     DropPreviousSpec(&'a Service),
+    /// Lets a parked job run.
+    Unpark(&'a Service),
     /// Deletes the version from Docker's store.
     Delete(&'a Version),
 }
@@ -77,17 +80,20 @@ impl<'a> ChorePlanner<'a, '_> {
     /// Returns the chore that takes revoked or outdated versions out of the service, if it needs one.
     ///
     /// Revoked versions are taken out at once. Outdated ones are replaced only when that disturbs neither a rotation
-    /// nor a deployment. A service that runs only once is never changed, because that would run it again.
+    /// nor a deployment. A job is changed only after it has finished.
     fn service_chore(&self, service: &'a Service) -> Option<Chore<'a>> {
         let used_versions: Vec<&Version> =
             self.secret.stored_versions().filter(|version| service.spec.has_version(&version.docker.id)).collect();
-        if used_versions.is_empty() || runs_once(self.docker, service) {
+        if used_versions.is_empty() || jobs::is_at_work(self.docker, service) {
             return None;
+        }
+        if deployments::should_unpark(service) && !used_versions.iter().any(|version| self.counts_as_revoked(version)) {
+            return Some(Chore::Unpark(service));
         }
 
         let should_move_forward = self.lacks_current_version(&used_versions)
             && !self.is_rotating
-            && deployments::find_obstacle(self.docker, service).is_none();
+            && (runs_once(self.docker, service) || deployments::find_obstacle(self.docker, service).is_none());
         let replaced_ids: BTreeSet<String> = used_versions
             .iter()
             .filter(|version| should_move_forward || self.counts_as_revoked(version))
@@ -146,7 +152,8 @@ impl<'a> ChorePlanner<'a, '_> {
         // Swarm before syncing began exists nowhere else. It is kept, unless it occupies the secret's base name, which
         // the current value needs.
         let came_from_cluster = !self.copies.values_of(version).is_empty();
-        came_from_cluster || self.has_base_name(version)
+        let has_value_of_base_name = version.journal.as_ref().is_some_and(|journal| journal.base_id.is_some());
+        came_from_cluster || self.has_base_name(version) || has_value_of_base_name
     }
 
     /// Returns the cleanup step (chore) that deletes the version from Docker. If services could still roll back to the
@@ -160,12 +167,10 @@ impl<'a> ChorePlanner<'a, '_> {
             return Vec::new();
         }
 
-        // A service that runs only once keeps its previous spec, because the write that drops it would run the service
-        // again.
         let previous_users: Vec<&Service> = docker
             .services
             .iter()
-            .filter(|service| service.previous_spec_has_version(id) && !runs_once(docker, service))
+            .filter(|service| service.previous_spec_has_version(id) && !jobs::would_run_again(docker, service))
             .collect();
         if previous_users.is_empty() {
             return vec![Chore::Delete(version)];

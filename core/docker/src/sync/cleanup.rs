@@ -8,11 +8,11 @@ use wardroom_engine::EngineError;
 use super::chores::{self, Chore};
 use super::secret::SecretError;
 use super::{SwarmSync, SyncedFile};
-use crate::deployments;
 use crate::names::{VersionName, display_name};
 use crate::objects::{FileChange, Service};
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
+use crate::{deployments, jobs};
 
 /// When the cleanup updates a service, it records this text in a label of the service, as the author of the update. A
 /// rotation records its own id there instead.
@@ -109,10 +109,13 @@ impl SwarmSync {
                 self.move_forward(docker, service, from, to).await?;
             }
             Chore::Remove { service, from } => {
-                deployments::update_files(engine, service, SYNC_UPDATE_AUTHOR, |_file_name, version| {
+                deployments::update_files(engine, docker, service, SYNC_UPDATE_AUTHOR, |_file_name, version| {
                     if from.contains(&version.id) { FileChange::Remove } else { FileChange::Keep }
                 })
                 .await?;
+            }
+            Chore::Unpark(service) => {
+                deployments::write_if_unchanged(engine, service, jobs::unpark).await?;
             }
             Chore::DropPreviousSpec(service) => {
                 deployments::drop_previous_spec(engine, service).await?;
@@ -144,14 +147,21 @@ impl SwarmSync {
         from: &BTreeSet<String>,
         to: &VersionName,
     ) -> Result<(), EngineError> {
-        let was_updated =
-            deployments::update_files(&self.swarm.engine, service, SYNC_UPDATE_AUTHOR, |_file_name, version| {
+        let was_updated = deployments::update_files(
+            &self.swarm.engine,
+            docker,
+            service,
+            SYNC_UPDATE_AUTHOR,
+            |_file_name, version| {
                 if from.contains(&version.id) { FileChange::SwitchTo(to.clone()) } else { FileChange::Keep }
-            })
-            .await?;
+            },
+        )
+        .await?;
         if was_updated {
             self.specs_before_move.insert((service.id.clone(), to.id.clone()), service.spec.raw.clone());
-            self.copies.record_move_forward(&service.spec.name, &to.id, docker.now_ms);
+            if !jobs::runs_once(docker, service) {
+                self.copies.record_move_forward(&service.spec.name, &to.id, docker.now_ms);
+            }
             self.swarm
                 .audit_with_detail("service.update", &service.spec.name, &format!("moved forward to {}", to.name))
                 .await;

@@ -10,10 +10,11 @@ use wardroom_api::{LostSwarmNode, v1};
 
 use super::SyncedFile;
 use crate::deployments;
+use crate::jobs::{self, runs_once};
 use crate::objects::{Node, Reference, Service, Task};
 use crate::owner::{Owner, OwnerLabel, ValueId};
 use crate::snapshot::versions::{Version, VersionedSecret};
-use crate::snapshot::{EngineObjects, held_secrets, runs_once};
+use crate::snapshot::{EngineObjects, held_secrets};
 
 /// The most hostnames that wardroom's managers are sent for one Swarm service that has a secret value.
 const HOSTNAMES_MAX: usize = 8;
@@ -320,7 +321,8 @@ impl Copies {
         for (name, tasks) in tasks_by_service {
             let hostnames: BTreeSet<&str> = tasks.iter().filter_map(|task| docker.hostname_of(task)).collect();
             let move_times = ids.iter().filter_map(|id| self.moved_forward_at_ms.get(&(name.to_owned(), id.clone())));
-            let problem = match docker.services.iter().find(|service| service.spec.name == name) {
+            let service = docker.services.iter().find(|service| service.spec.name == name);
+            let problem = match service {
                 Some(_) if self.restored.contains(value) => Some(format!("{name} was deployed with the revoked name")),
                 Some(service) if self.revoked.contains(value) => why_not_removed(docker, service, &tasks, ids),
                 Some(service) => self.why_not_moved(docker, service, value, ids),
@@ -333,6 +335,7 @@ impl Copies {
                 hostnames: hostnames.into_iter().take(HOSTNAMES_MAX).map(str::to_owned).collect(),
                 reverted_at_ms: move_times.max().copied().unwrap_or(0),
                 problem: problem.unwrap_or_default(),
+                outage: service.and_then(|service| deployments::outage_warning(docker, service)).unwrap_or_default(),
             });
         }
         services
@@ -360,11 +363,13 @@ impl Copies {
         }
 
         let name = &service.spec.name;
+        if jobs::is_at_work(docker, service) {
+            return Some(format!("{name} runs once, and keeps its version until it has finished"));
+        }
         if runs_once(docker, service) {
-            return Some(format!(
-                "{name} keeps its version, because a change would run it again; remove it with `docker service rm \
-                 {name}`, or deploy it with `wardroom stack deploy`"
-            ));
+            return jobs::would_run_again(docker, service).then(|| {
+                format!("{name} has finished, and is parked with a new version, so that it does not run again")
+            });
         }
         // While the value is in the spec, any obstacle delays the update that replaces it. Once only tasks have the
         // value, that update has been made, and an obstacle matters only if it will not end by itself.
@@ -436,8 +441,8 @@ fn why_not_removed(
     tasks: &[&Task],
     revoked_ids: &[String],
 ) -> Option<String> {
-    if runs_once(docker, service) {
-        return Some(format!("{} runs once, and a change would run it again; remove it", service.spec.name));
+    if jobs::is_at_work(docker, service) {
+        return Some(format!("{} runs once, and is not interrupted; wait for it, or remove it", service.spec.name));
     }
     let task = tasks.iter().find(|task| task.should_run())?;
     let version_id = revoked_ids.iter().find(|id| task.has_version(id))?;

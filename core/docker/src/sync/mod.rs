@@ -20,8 +20,8 @@
 //!   A secret without an owner is taken over only if the operator has requested that, because Docker may have the only
 //!   copy of its value.
 //! - **A revoked value is removed** from the services and then deleted, without waiting for deployments. If the latest
-//!   version is revoked, the earlier versions are removed too, so that none of them becomes current again. A service
-//!   that runs only once is not changed, because that would run it again; the report lists it instead.
+//!   version is revoked, the earlier versions are removed too, so that none of them becomes current again. A job
+//!   loses the value when it has finished; until then, the report lists it.
 //! - **A revoked name that another client creates again is reported** as a copy of the revoked value. It is not
 //!   deleted, because it is not ours.
 //! - **A version that is not revoked is deleted only when it is no longer needed:** it is not the current version, no
@@ -69,6 +69,7 @@ use wardroom_api::v1;
 use wardroom_engine::{Engine, EngineError};
 use wardroom_keys::SecretBytes;
 
+pub use self::admission::TakeOver;
 use self::copies::Copies;
 use self::secret::{FileState, SecretError, SecretState};
 use crate::names::display_name;
@@ -139,9 +140,7 @@ pub enum SyncError {
 pub struct SwarmSync {
     swarm: Swarm,
     owner: Owner,
-    /// Whether the operator has passed `--take-over`. The sync task may then replace the values of secrets that already
-    /// exist in the Swarm, unless another service syncs them.
-    may_take_over: bool,
+    take_over: TakeOver,
     copies: Copies,
     /// How far each file has been synced, by the name of the file.
     files: BTreeMap<String, FileState>,
@@ -162,11 +161,11 @@ struct RoundResult {
 }
 
 impl SwarmSync {
-    pub fn new(engine: &Engine, owner: Owner, may_take_over: bool) -> Self {
+    pub fn new(engine: &Engine, owner: Owner, take_over: TakeOver) -> Self {
         Self {
             swarm: connect(engine),
             owner,
-            may_take_over,
+            take_over,
             copies: Copies::default(),
             files: BTreeMap::new(),
             refusals_by_content: BTreeMap::new(),

@@ -10,7 +10,7 @@ use super::admission::{self, Refusal};
 use super::chores::{self, Chore};
 use super::copies::Copies;
 use super::secret::{SecretError, SecretState, SyncStage};
-use super::{SwarmSync, SyncedFile};
+use super::{SwarmSync, SyncedFile, TakeOver};
 use crate::names::version_labels;
 use crate::owner::{OWNER_LABEL, Owner, OwnerLabel, ValueId};
 use crate::rotation_journal::{Phase, ROTATION_LABEL};
@@ -62,12 +62,14 @@ fn describe(chore: &Chore<'_>) -> String {
         Chore::Move { service, from, to } => format!("move {} from {from:?} to {}", service.id, to.name),
         Chore::Remove { service, from } => format!("remove {from:?} from {}", service.id),
         Chore::DropPreviousSpec(service) => format!("rewrite {}", service.id),
+        Chore::Unpark(service) => format!("unpark {}", service.id),
         Chore::Delete(version) => format!("delete {}", version.docker.spec.name),
     }
 }
 
 fn with_update(mut service: Value, state: &str) -> Value {
     service["UpdateStatus"] = json!({ "State": state });
+    service["Spec"]["Mode"] = json!({ "Replicated": { "Replicas": 1 } });
     service
 }
 
@@ -84,7 +86,9 @@ fn a_service_with_only_an_earlier_version_is_moved_forward() {
     assert_eq!(chores(&versions, &[web(&[1])], &[], false), [""; 0], "the secret is no longer synced");
     let mut job = web(&[1]);
     job["Spec"]["Mode"] = json!({ "ReplicatedJob": {} });
-    assert_eq!(chores(&versions, &[job, web(&[2])], &[], true), [""; 0], "it would run again");
+    assert_eq!(chores(&versions, &[job.clone()], &[], true).len(), 1, "it has finished");
+    job["UpdatedAt"] = json!("2020-09-13T12:26:39Z");
+    assert_eq!(chores(&versions, &[job], &[], true), [""; 0], "its task is about to start");
     let mut rolling = version(2);
     rolling["Spec"]["Labels"][ROTATION_LABEL] = json!(journal(Phase::Rolling).to_json());
     assert_eq!(chores(&[version(1), rolling], &[web(&[1])], &[], true), [""; 0], "the rotation moves it");
@@ -164,7 +168,7 @@ fn the_report_says_why_a_service_could_not_get_another_version() {
     assert_eq!(problem(with_update(web(&[1, 2]), "paused")), "", "both are meant");
     let mut job = web(&[1]);
     job["Spec"]["Mode"] = json!({ "ReplicatedJob": {} });
-    assert!(problem(job).contains("a change would run it again"));
+    assert!(problem(job).contains("is parked"));
 }
 
 #[test]
@@ -233,7 +237,7 @@ async fn a_deletion_is_recorded_even_if_the_base_name_cannot_be_created_again() 
         }
         _ => None,
     });
-    let mut sync = SwarmSync::new(&engine.client(), owner(), false);
+    let mut sync = SwarmSync::new(&engine.client(), owner(), TakeOver::None);
     let result = sync_written(&mut sync, &[version(1), version(2)], 2).await;
     assert!(matches!(result, Err(SecretError::Call(_))));
     assert_eq!(RECORDS.load(Ordering::Relaxed), 1);
@@ -242,7 +246,7 @@ async fn a_deletion_is_recorded_even_if_the_base_name_cannot_be_created_again() 
 #[tokio::test]
 async fn a_secret_whose_label_was_removed_is_no_longer_kept_in_sync() {
     let engine = MockEngine::start(|_| None);
-    let mut sync = SwarmSync::new(&engine.client(), owner(), false);
+    let mut sync = SwarmSync::new(&engine.client(), owner(), TakeOver::None);
     assert!(matches!(sync_written(&mut sync, &[version(1)], 1).await, Ok(SecretState::InSync)));
     let mut released = version(1);
     released["Spec"]["Labels"] = json!(version_labels("db", 1));

@@ -16,6 +16,7 @@ use crate::rotation::{self, RotationError, Round};
 use crate::rotation_journal::{Journal, Phase};
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
+use crate::stored_values;
 use crate::swarm::compare_values;
 use crate::swarm::plan::{first_free_version, rotated_services};
 use crate::swarm::secrets::NewVersion;
@@ -57,7 +58,7 @@ impl SwarmSync {
 
         let rotation = Rotation { docker, secret, new_id: &new_version.id, journal };
         let timers = self.timers.entry(journal.id.clone()).or_default();
-        let mut progress = match rotation::advance(&engine, rotation, &new_version, timers).await {
+        let mut progress = match rotation::advance(&engine, rotation, &new_version, None, timers).await {
             Ok((Round::Waiting(progress), _journal)) => progress,
             Ok((Round::Changed, _journal)) => return Ok(Some(SecretState::Changed)),
             // These two errors need no handling here. The journal in Docker says what has happened, and the next round
@@ -80,7 +81,7 @@ impl SwarmSync {
         secret: Option<&VersionedSecret>,
         file: &SyncedFile,
     ) -> Result<SecretState, SecretError> {
-        if let Err(refusal) = admission::check(docker, secret, file, &self.owner, self.may_take_over) {
+        if let Err(refusal) = admission::check(docker, secret, file, &self.owner, self.take_over.allows(&file.name)) {
             return Ok(SecretState::Refused(refusal.to_string()));
         }
         if let Some(reason) = self.refusals_by_content.get(&file.values) {
@@ -175,7 +176,7 @@ impl SwarmSync {
         let base_name = display_name(&file.name);
         let mut labels = version_labels(base_name, number);
         labels.insert(OWNER_LABEL.to_owned(), self.owner_label(&file.values));
-        self.swarm.create_docker_secret(&file.name, base_name, &file.bytes, labels, templating).await?;
+        stored_values::create(&self.swarm.engine, &file.name, base_name, &file.bytes, labels, templating).await?;
         self.swarm.audit("secret.create", &file.name).await;
         Ok(())
     }
