@@ -1,6 +1,7 @@
 //! Formats names, states, sizes and counts, so that the console and the command line show the same text for them.
 
 use wardroom_api::ClusterView;
+use wardroom_api::ProgramHealth;
 use wardroom_api::plural::plural;
 use wardroom_api::v1::{Node, Service, Task, TaskState};
 
@@ -19,7 +20,7 @@ pub fn task_problem(task: &Task) -> Option<&str> {
 
 /// Whether a task's health status shows no problem. The status is an empty string if the task has no health check.
 pub fn is_health_ok(health: &str) -> bool {
-    matches!(health, "" | "starting" | "healthy")
+    !ProgramHealth::parse(health).is_failure()
 }
 
 /// Whether a task should run and has not ended.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::v1::{Node, OnChange, Rotation, RotationPhase, RotationProgress, ServiceSpec, TaskState};
+use wardroom_api::v1::{Executor, Node, OnChange, Rotation, RotationPhase, RotationProgress, ServiceSpec, TaskState};
 use wardroom_api::{ClusterView, RotationMessage};
 
 use crate::{Capabilities, format, members};
@@ -98,11 +98,11 @@ pub fn progress(view: &ClusterView, rotation: &Rotation) -> Progress {
 ///
 /// The leader's raw numbers can go backwards, because it counts the tasks that exist right now, and some of those will
 /// be replaced. So we use the desired number of tasks as the total. The raw numbers are kept if the rotation has
-/// finished, or if the service was removed or is a one-off service.
+/// finished, or if the service was removed, is a one-off service or syncs a Docker Swarm.
 pub fn service_progress(view: &ClusterView, rotation: &Rotation, report: &RotationProgress) -> Progress {
     let spec = view.services.get(&report.service_id).and_then(|service| service.spec.as_ref());
     let spec = match spec {
-        Some(spec) if is_running(rotation) && !spec.one_off => spec,
+        Some(spec) if is_running(rotation) && !spec.one_off && spec.executor() != Executor::Swarm => spec,
         _ => return Progress { done: report.verified.into(), monitored: 0, tasks: report.tasks.into() },
     };
 

@@ -5,15 +5,15 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{AuditFilter, AuditRecord, Kind};
+use wardroom_api::v1::{AuditFilter, AuditRecord, Kind, RotateSecretResponse};
 use wardroom_report::Report;
 use wardroom_view::{Capabilities, service_status};
 
 use super::wait::{self, LiveView, Observation};
 use crate::output::Change;
 use crate::session::Session;
-use crate::time;
 use crate::verdict::{self, State, Verdict, VerdictInputs};
+use crate::{batch, time};
 
 /// A view of the cluster that a command reuses when it waits for several changes of the same kind in turn. Without it,
 /// the manager would have to send all objects again for each change.
@@ -146,6 +146,19 @@ pub async fn wait(
     let final_state = FinalState { view, records, has_stalled };
     let verdict = final_state.with_inputs(|inputs| Verdict::of(change, index, inputs));
     Ok((verdict, final_state))
+}
+
+/// Waits for the rotations that a command has started together, and fails with the errors of all that did not succeed.
+pub async fn wait_for_rotations(started: &[RotateSecretResponse], session: &Session) -> Result<(), Report> {
+    let (mut watch, mut errors) = (Watch::default(), Vec::new());
+    for answer in started.iter().filter(|answer| !answer.rotation_id.is_empty()) {
+        let change = Change::Rotation { id: answer.rotation_id.clone(), secret_id: String::new(), is_cancelled: false };
+        let show = |_: &_, verdict: &_| show_progress(verdict, session);
+        let verdict = watch.wait(&change, answer.index, "wardroom rotation ls", session, show).await?;
+        session.output.notes(&verdict.notes);
+        batch::collect_error(&mut errors, verdict.into_result())?;
+    }
+    batch::combine_errors(errors)
 }
 
 /// Updates the progress line of a terminal.

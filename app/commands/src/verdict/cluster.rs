@@ -39,6 +39,10 @@ pub(super) fn service(inputs: &VerdictInputs<'_>, id: &str, earlier_update: Opti
             };
             ("every task is running and has its files", verification)
         }
+        ServiceStatus::Delivered => ("the files are delivered", "converged: delivered, but not watched".to_owned()),
+        ServiceStatus::Stopped => {
+            ("the files are delivered", "converged: delivered; its units stay stopped".to_owned())
+        }
         ServiceStatus::Done => ("the job is done", "converged: its job is done".to_owned()),
         // The status changes to `Failed` when a step takes too long, so only a lost connection stalls this wait.
         ServiceStatus::Waiting(wait) => {

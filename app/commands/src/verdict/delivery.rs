@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::ClusterView;
-use wardroom_api::v1::{FileRecord, FileRecordState};
+use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading};
+use wardroom_api::{ClusterView, ProgramHealth, RESTARTS_LABEL, TaskActivity};
 use wardroom_spec::enum_names;
 use wardroom_view::copies::swarm;
-use wardroom_view::{copies, members, secrets};
+use wardroom_view::{copies, format, members, secrets};
 
 /// The most nodes that a progress message lists by name. For more, it gives their number.
 const NAMED_HOSTS_MAX: usize = 6;
@@ -16,6 +16,8 @@ const NAMED_HOSTS_MAX: usize = 6;
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct DeliveryStatus {
     pub verified: Vec<String>,
+    /// Those of the `verified` tasks whose program was not seen running with the version, by the reason.
+    pub only_delivered: BTreeMap<&'static str, Vec<String>>,
     pub waiting: Vec<String>,
     /// The tasks on nodes that are down, for which a rotation does not wait.
     pub unreachable: Vec<String>,
@@ -55,6 +57,11 @@ impl DeliveryStatus {
         let service = view.service_named(wardroom_api::service_of(&file.task_name));
         if service.is_some_and(swarm::is_sync_service) {
             self.sync_tasks += 1;
+        } else if let Some(reason) = why_only_delivered(view, file) {
+            self.only_delivered
+                .entry(reason)
+                .or_default()
+                .push(format::with_hostnames(view, &copies::location(view, file)));
         } else {
             self.hosts.insert(view.hostname(&file.node_id).to_owned());
         }
@@ -73,15 +80,19 @@ impl DeliveryStatus {
 
         let mut clauses = Vec::new();
         // Sync tasks only copy the secret into a Docker Swarm, so they are described by the clause about that Swarm.
-        if self.verified.len() > self.sync_tasks {
+        let watched = self.verified.len() - self.sync_tasks - self.only_delivered.values().flatten().count();
+        if watched > 0 {
             let hosts = if self.hosts.len() > NAMED_HOSTS_MAX {
                 enum_names::count(self.hosts.len(), "node")
             } else {
                 Vec::from_iter(self.hosts.clone()).join(", ")
             };
-            let tasks = enum_names::count(self.verified.len() - self.sync_tasks, "task");
+            let tasks = enum_names::count(watched, "task");
             let verb = if self.has_delivery_without_receipt { "present" } else { "verified" };
             clauses.push(format!("{verb} in {tasks} on {hosts}"));
+        }
+        for (reason, tasks) in &self.only_delivered {
+            clauses.push(format!("delivered to {} ({reason})", copies::abbreviated_list(tasks)));
         }
         match &self.swarm_services {
             None if self.sync_tasks > 0 => clauses.push("the Docker Swarm does not store it yet".to_owned()),
@@ -117,6 +128,28 @@ impl DeliveryStatus {
         }
         format!("waiting for {}", self.waiting.join(", "))
     }
+}
+
+/// Says why it is unknown whether a program works with the file, for the programs that wardroom does not restart.
+fn why_only_delivered(view: &ClusterView, file: &FileRecord) -> Option<&'static str> {
+    let task = view.tasks.get(&file.task_id)?;
+    let spec = view.services.get(&task.service_id)?.spec.as_ref()?;
+    if spec.executor() == Executor::Files {
+        let has_reloaded = TaskActivity::parse(&task.message) == Some(TaskActivity::Reloaded);
+        match ProgramHealth::parse(&task.health) {
+            _ if has_reloaded && spec.labels.contains_key(RESTARTS_LABEL) => return None,
+            ProgramHealth::Stopped => return Some("stopped"),
+            ProgramHealth::Running => {}
+            _ if has_reloaded => {}
+            _ => return Some("not watched"),
+        }
+    } else if !spec.runs_once() {
+        return None;
+    }
+    let insertions = secrets::insertions_of_task(view, task);
+    let mut copies =
+        insertions.filter(|copy| copy.secret_id == file.secret_id && copy.version == file.version).chain([file]);
+    copies.all(|copy| copy.reading() == Reading::Watched).then_some("not read yet")
 }
 
 fn is_erased_or_erasing(file: &FileRecord) -> bool {

@@ -111,6 +111,10 @@ checks! {
     Schedule "schedule" Wardroom "scheduled rotations start on time" {
         Warning "scheduled rotations did not start" "secret ls" About::ALL_SECRETS;
     };
+    ScheduledOutage "scheduled-outage" Wardroom "no scheduled rotation stops all tasks of a service" {
+        Warning "services go down in scheduled rotations" "status --all" About::ALL_SERVICES;
+        Advice "services go down in scheduled rotations" "status --all" About::ALL_SERVICES;
+    };
     Retire "retire" Wardroom "old database accounts and keys no longer work" {
         Failure "revoked values may still work" "status --all" About::ALL_SECRETS;
         Warning "secrets have old values that are not retired" "status --all" About::ALL_SECRETS;

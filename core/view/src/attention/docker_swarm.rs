@@ -23,6 +23,7 @@ pub(super) fn add_findings(view: &ClusterView, findings: &mut Findings) {
     }
     for secret in view.secrets.values() {
         report_unwanted_stored_versions(view, secret, findings);
+        report_base_name(view, secret, findings);
     }
 }
 
@@ -52,7 +53,8 @@ fn report_outdated_versions(
     // A service may have an earlier version next to the current one on purpose, for example to check older signatures.
     let may_use_earlier = used_versions.contains(&secret.current) || rotations::is_secret_rotating(view, &secret.id);
 
-    for version in &secret.versions {
+    // Docker may store a version under two names.
+    for version in secret.versions.chunk_by(|one, next| one.number == next.number).filter_map(<[_]>::last) {
         let number = version.number;
         if !used_versions.contains(&number) || !secrets::is_stored_by_docker(version) {
             continue;
@@ -68,16 +70,39 @@ fn report_outdated_versions(
             findings
                 .add(Severity::Warning, finding_name, format!("{usage}, which is not current"), about)
                 .why("deploy the stack with wardroom, or rotate the secret again")
-                .command(format!("wardroom secret rotate {name}"));
+                .command(format!("wardroom secret rotate --erase-old {name}"));
         }
     }
+}
+
+/// Reports that the name which stack files use is missing after the last rotation, or may have an old value again.
+fn report_base_name(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
+    let Some(rotation) = view.rotation_of_secret(&secret.id).filter(|last| last.phase() == RotationPhase::Done) else {
+        return;
+    };
+    let name = &secret.name;
+    let (what, why) =
+        match secret.versions.iter().find(|version| version.name == *name && secrets::is_stored_by_docker(version)) {
+            None if rotation.erases_old && !rotation.message.is_empty() => {
+                (format!("Docker has no secret named {name}"), "deployments that use this name fail")
+            }
+            Some(base) if base.number > rotation.to && base.number == secret.current => (
+                format!("{name} was created again after its rotation"),
+                "an outdated stack file restores the old value",
+            ),
+            _ => return,
+        };
+    findings
+        .add(Severity::Warning, Check::EarlierValue.finding_name(name), what, About::Secret(secret.id.clone()))
+        .why(why)
+        .command(format!("wardroom secret rotate --erase-old {name}"));
 }
 
 /// Reports the versions of a secret that Docker still stores, although they were revoked or should have been removed.
 fn report_unwanted_stored_versions(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
     let stored_versions: Vec<&Version> =
         secret.versions.iter().filter(|version| secrets::is_stored_by_docker(version)).collect();
-    let unwanted_versions: Vec<String> = stored_versions
+    let mut unwanted_versions: Vec<String> = stored_versions
         .iter()
         .filter(|version| version.state() == VersionState::Revoked || removal_failed(view, secret, version.number))
         .map(|version| format!("v{}", version.number))
@@ -87,8 +112,9 @@ fn report_unwanted_stored_versions(view: &ClusterView, secret: &Secret, findings
     }
 
     let name = &secret.name;
-    let what = format!("Docker still stores {name} {}", unwanted_versions.join(", "));
     let are_all_unwanted = unwanted_versions.len() == stored_versions.len();
+    unwanted_versions.dedup();
+    let what = format!("Docker still stores {name} {}", unwanted_versions.join(", "));
     let command =
         if are_all_unwanted { format!("wardroom secret rm {name}") } else { format!("wardroom secret prune {name}") };
     findings

@@ -2,11 +2,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    CheckLevel, Executor, FileRecord, Grant, OnChange, Plan, Reading, RollSettings, Secret, Service, ServiceSpec, Task,
-    TaskState,
+    CheckLevel, Executor, FileRecord, Grant, OnChange, Plan, Reading, Reload, RollSettings, Secret, Service,
+    ServiceSpec, Task, TaskState,
 };
+use wardroom_api::{ClusterView, ProgramHealth};
 
 use super::line::{MAX_SIMILAR_LINES, PlanLine, merge_similar_lines};
 use crate::copies::{self, old_values, swarm};
@@ -187,7 +187,11 @@ fn effect_on_tasks(
     };
     let update_settings = spec.update_or_default();
     let pace = describe_pace(&update_settings, running_tasks);
-    if grants.iter().any(|grant| grant.on_change() == OnChange::Restart) {
+    if let Some(hook) = spec.reload_hook() {
+        let text = format!("{files}{pace}{}", describe_hook(view, hook, update_settings.monitor_ms, active_tasks));
+        return Effect { verb: "get", text, may_restart: false };
+    }
+    if !spec.runs_once() && grants.iter().any(|grant| grant.on_change() == OnChange::Restart) {
         return Effect { verb: "restart", text: format!("with {files}{pace}"), may_restart: false };
     }
 
@@ -198,11 +202,30 @@ fn effect_on_tasks(
         return Effect { verb: "get", text: format!("{files} and {signals}{pace}"), may_restart: false };
     }
 
+    if spec.runs_once() {
+        return Effect { verb: "get", text: format!("{files}, and no restart: it runs once"), may_restart: false };
+    }
+
     // With `on-change=auto`, a task gets the new file, and is replaced if its program does not read it in time.
     let can_replace_tasks = !spec.one_off && spec.executor() != Executor::Files;
     let task_names = if can_replace_tasks { tasks_that_may_restart(view, active_tasks, grants) } else { Vec::new() };
     let restart_note = describe_possible_restarts(&task_names, update_settings.monitor_ms);
     Effect { verb: "get", text: format!("{files}{restart_note}"), may_restart: !task_names.is_empty() }
+}
+
+/// Says what a reload hook does, with the machines in the order of the rollout.
+fn describe_hook(view: &ClusterView, hook: &Reload, monitor_ms: u64, tasks: &[&Task]) -> String {
+    let mut tasks = tasks.to_vec();
+    tasks.sort_by_key(|task| (format::is_health_ok(&task.health), task.slot, view.hostname(&task.node_id)));
+    let (stopped, others): (Vec<&Task>, _) =
+        tasks.iter().partition(|task| ProgramHealth::parse(&task.health) == ProgramHealth::Stopped);
+    let clause = |lead_in: &str, tasks: Vec<&Task>| {
+        let hosts: Vec<String> = tasks.iter().map(|task| view.hostname(&task.node_id).to_owned()).collect();
+        if hosts.is_empty() { String::new() } else { format!("{lead_in} {}", copies::abbreviated_list(&hosts)) }
+    };
+    let has_units = !hook.restarted_units().is_empty() || !hook.reloaded_units().is_empty();
+    clause(&format!("; {} for {} on", hook.describe(), format_seconds(monitor_ms)), others)
+        + &clause(if has_units { "; it stays stopped on" } else { "; the hook may start what is stopped on" }, stopped)
 }
 
 /// Describes what a rotation does for a service that syncs secrets into a Docker Swarm. The text follows "1 task puts",
@@ -216,7 +239,10 @@ fn describe_swarm_sync(view: &ClusterView, sync_service_name: &str, grants: &[&G
         .collect();
     let consequence = match Vec::from_iter(swarm_services).as_slice() {
         [] => "where no task runs with it".to_owned(),
-        names => format!("which restarts {}", copies::abbreviated_list(names)),
+        names => format!(
+            "which restarts {}; a deployment meanwhile can stop all their tasks",
+            copies::abbreviated_list(names)
+        ),
     };
     format!("it into the Docker Swarm, {consequence}")
 }

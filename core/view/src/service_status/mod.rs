@@ -7,8 +7,9 @@ mod slot;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::ClusterView;
+use wardroom_api::host_files::longest_watch_ms;
 use wardroom_api::v1::{Executor, Service, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
+use wardroom_api::{ClusterView, PARKED_CONSTRAINT, ProgramHealth};
 
 pub(crate) use self::slot::is_update_paused;
 use self::slot::{Advice, PLACEMENT_TIMEOUT_MS, STEP_TIMEOUT_MS, ServiceContext, SlotState, deadline, has_failed};
@@ -18,6 +19,10 @@ use crate::{Backend, Capabilities, format, secrets};
 pub enum ServiceStatus {
     /// Every task is running, has its secret files, and has stayed healthy for the service's monitoring period.
     Settled,
+    /// A files service has its files, but not every machine has a program that is watched.
+    Delivered,
+    /// A files service has its files, and its programs were stopped on purpose.
+    Stopped,
     /// Every task of a job has ended successfully.
     Done,
     Waiting(Wait),
@@ -66,6 +71,8 @@ impl ServiceStatus {
     pub fn label(&self) -> &'static str {
         match self {
             Self::Settled => "running",
+            Self::Delivered => "delivered",
+            Self::Stopped => "stopped",
             Self::Done => "done",
             Self::Waiting(wait) => match wait.phase {
                 Phase::Starting => "starting",
@@ -83,7 +90,7 @@ impl ServiceStatus {
     /// The failure of the service. While a failed task is being replaced, this is the failure of that task.
     pub fn failure(&self) -> Option<&Failure> {
         match self {
-            Self::Settled | Self::Done => None,
+            Self::Settled | Self::Delivered | Self::Stopped | Self::Done => None,
             Self::Waiting(wait) => wait.previous_failure.as_ref(),
             Self::Failed(failure) | Self::Paused(failure) | Self::RolledBack(failure) => Some(failure),
         }
@@ -117,6 +124,9 @@ pub fn evaluate(
     now_ms: i64,
 ) -> ServiceStatus {
     let Some(spec) = &service.spec else { return ServiceStatus::Settled };
+    if spec.constraints.iter().any(|constraint| constraint == PARKED_CONSTRAINT) {
+        return ServiceStatus::Done;
+    }
     let context = ServiceContext { view, service, spec, tasks, now_ms, last_event_ms: last_event_ms(service, tasks) };
     let status_of_tasks = combine_slots(&context);
     let Some(update) = &service.update_status else { return status_of_tasks };
@@ -124,7 +134,7 @@ pub fn evaluate(
         return status_of_tasks;
     }
 
-    let are_tasks_ok = matches!(status_of_tasks, ServiceStatus::Settled | ServiceStatus::Done);
+    let are_tasks_ok = !matches!(status_of_tasks, ServiceStatus::Waiting(_) | ServiceStatus::Failed(_));
     match update.state() {
         UpdateState::Paused | UpdateState::RollbackPaused => {
             // The message begins with "update paused" or "rollback paused".
@@ -223,7 +233,7 @@ pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
         None => 0,
     };
     let reload_ms = match &run.reload {
-        Some(reload) => reload.timeout_ms(),
+        Some(reload) => reload.timeout_ms().saturating_add(longest_watch_ms(spec.update_or_default().monitor_ms)),
         // A one-off service belongs to a `run` or `render` command. The worker gives that command as long to report its
         // result as it gives a reload hook.
         None if spec.one_off => wardroom_api::host_files::RELOAD_TIMEOUT_MS,
@@ -346,7 +356,21 @@ fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
         return status_without_nodes(context);
     }
     let are_all_done = running == 0 && slots.done > 0;
-    wait_for_cleanup(context, if are_all_done { ServiceStatus::Done } else { ServiceStatus::Settled })
+    wait_for_cleanup(context, if are_all_done { ServiceStatus::Done } else { settled_status(context) })
+}
+
+/// A files service is only called running if its workers see its programs run.
+fn settled_status(context: &ServiceContext<'_>) -> ServiceStatus {
+    let all_are = |health: ProgramHealth| {
+        context.tasks.iter().all(|task| !format::is_active(task) || ProgramHealth::parse(&task.health) == health)
+    };
+    if context.spec.executor() != Executor::Files || context.spec.one_off || all_are(ProgramHealth::Running) {
+        ServiceStatus::Settled
+    } else if all_are(ProgramHealth::Stopped) {
+        ServiceStatus::Stopped
+    } else {
+        ServiceStatus::Delivered
+    }
 }
 
 /// Puts a count such as `1 of 2 tasks running; ` before the text.

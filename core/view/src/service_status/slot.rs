@@ -10,7 +10,7 @@ use wardroom_api::v1::{
     Availability, Executor, FileRecordState, NodeState, RestartCondition, SecretFile, Service, ServiceSpec, Task,
     TaskState, UpdateState, UpdateStatus,
 };
-use wardroom_api::{ClusterView, Labeled, v1};
+use wardroom_api::{ClusterView, Labeled, ProgramHealth, v1};
 
 use crate::service_status::{Failure, Phase, Wait};
 use crate::{format, members, rotations, secrets};
@@ -302,12 +302,17 @@ impl ServiceContext<'_> {
         {
             return Some(Delay::unlimited(task.message.clone()));
         }
-        // The files were delivered, but the host's programs or the Docker Swarm could not be notified.
-        if matches!(self.spec.executor(), Executor::Files | Executor::Swarm) && !task.error.is_empty() {
+        // The files were delivered, but the host's programs or the Docker Swarm have failed with them.
+        if matches!(self.spec.executor(), Executor::Files | Executor::Swarm)
+            && let Some(problem) = format::task_problem(task)
+        {
             // A recent update of the service may be about to fix the error.
             let since_ms = task.state_since_ms.max(self.service.updated_at_ms);
             let until_ms = deadline(since_ms, self.spec.update_or_default().monitor_ms);
-            return Some(Delay { what: task.error.clone(), until_ms, advice: Advice::FixAndUpdate });
+            return Some(Delay { what: problem.to_owned(), until_ms, advice: Advice::FixAndUpdate });
+        }
+        if self.spec.executor() == Executor::Files && ProgramHealth::parse(&task.health) == ProgramHealth::Monitored {
+            return Some(Delay::unlimited("its programs are being monitored".to_owned()));
         }
 
         if format::is_health_ok(&task.health) {

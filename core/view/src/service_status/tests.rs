@@ -362,7 +362,7 @@ fn a_container_may_start_slowly_on_a_busy_engine() {
 
 #[test]
 fn a_task_may_start_for_as_long_as_its_reload_hook_may_run() {
-    use wardroom_api::v1::{Reload, reload::How};
+    use wardroom_api::v1::{PidfileSignal, Reload, reload::How};
 
     let label = |reload: Option<Reload>, after_ms: i64| {
         let cluster = Cluster::new(|spec| {
@@ -371,7 +371,7 @@ fn a_task_may_start_for_as_long_as_its_reload_hook_may_run() {
         });
         cluster.task(1, TaskState::Starting, 0, |_| {}).verdict(after_ms).label()
     };
-    let reload = Reload { how: Some(How::Unit("nginx".into())) };
+    let reload = Reload { how: Some(How::Pidfile(PidfileSignal::default())) };
     assert_eq!(label(None, 10_000), "failed");
     assert_eq!(label(Some(reload.clone()), 39_000), "starting");
     assert_eq!(label(Some(reload), 40_000), "failed");
@@ -380,15 +380,16 @@ fn a_task_may_start_for_as_long_as_its_reload_hook_may_run() {
 
 #[test]
 fn a_step_includes_the_time_limit_of_the_reload_hook() {
-    use wardroom_api::v1::{Reload, reload::How};
+    use wardroom_api::v1::{PidfileSignal, Reload, reload::How};
 
     let step_ms = |reload: Option<Reload>| {
         let run = RunSpec { executor: Executor::Files.into(), reload, ..RunSpec::default() };
         longest_step_ms(&ServiceSpec { run: Some(run), ..ServiceSpec::default() })
     };
+    let watch_ms = 20_000;
     let added_ms = |how| step_ms(Some(Reload { how })) - step_ms(None);
-    assert_eq!(added_ms(Some(How::Unit("nginx".into()))), 30_000);
-    assert_eq!(added_ms(How::restart_units(&["app".into()])), 200_000);
+    assert_eq!(added_ms(Some(How::Pidfile(PidfileSignal::default()))), 30_000 + watch_ms);
+    assert_eq!(added_ms(How::restart_units(&["app".into()])), 200_000 + watch_ms);
 }
 
 #[test]

@@ -5,7 +5,7 @@ use wardroom_api::{ClusterView, Labeled};
 
 use super::{CheckedGrant, Link, Step, StepResult, TaskChain};
 use crate::copies::reads;
-use crate::{grants, secrets, time};
+use crate::{Capabilities, format, grants, rotations, secrets, time};
 
 const LIST_NODES: &str = "wardroom node ls";
 
@@ -88,6 +88,10 @@ fn check_assigned_version(view: &ClusterView, task: &v1::Task, grant: &v1::Grant
     };
     if file.version != version {
         let text = format!("{status} with v{} instead of v{version}", file.version);
+        if !Capabilities::of(view).runs_rotations && !rotations::is_secret_rotating(view, &file.secret_id) {
+            return Link::failed(Step::Assignment, format!("{text}, and no rotation is running"))
+                .with_command(format!("wardroom secret rotate --erase-old {}", file.secret_name));
+        }
         return Link::waiting(Step::Assignment, text)
             .with_command(format!("wardroom rotation ls {}", file.secret_name));
     }
@@ -259,6 +263,10 @@ fn check_digest(task: &v1::Task, file_record: &v1::FileRecord, host: &str) -> Li
 fn check_read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, file_record: &v1::FileRecord) -> Link {
     let version = file_record.version;
     let reader = if spec.executor() == Executor::Files { "a program on the host" } else { "its program" };
+    if spec.executor() == Executor::Files && !format::is_health_ok(&task.health) {
+        return Link::failed(Step::Read, task.health.clone())
+            .with_command(format!("wardroom service ps --no-trunc {}", spec.name));
+    }
     match file_record.reading() {
         Reading::Read => return read_link(format!("{reader} has read v{version}"), file_record.read_at_ms),
         Reading::Unknown => {

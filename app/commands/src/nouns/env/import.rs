@@ -17,7 +17,8 @@ use zeroize::Zeroizing;
 
 use super::{LABEL, read_env_file};
 use crate::batch;
-use crate::nouns::stack::compare::note_recreated_secrets;
+use crate::follow::change::wait_for_rotations;
+use crate::nouns::stack::compare::check_recreated_secrets;
 use crate::nouns::stack::record_deployed_version;
 use crate::output::Ask;
 use crate::output::Plan;
@@ -35,6 +36,9 @@ pub struct EnvImport {
     /// Set how a dollar sign in a value is interpreted
     #[arg(long, value_enum, value_name = "MEANING")]
     pub dollar: Option<DollarChoice>,
+    /// Return without waiting for the tasks to confirm
+    #[arg(short, long)]
+    pub detach: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -127,11 +131,11 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     for (name, entry) in variables {
         let value = entry.value.unwrap_or_default();
         let secret = format!("{}.{name}", import.name);
-        let (step, restarted_services) = choose_step(existing.get(&secret), &value, session).await?;
+        let (step, effects) = choose_step(existing.get(&secret), &value, session).await?;
         let keeps_value = absent.contains_key(&secret);
         let mut state = step.description(keeps_value).to_owned();
-        if !restarted_services.is_empty() {
-            state = format!("{state}; may restart {}", restarted_services.join(", "));
+        for effect in effects {
+            state = format!("{state}; {effect}");
         }
         table.row([&name, &secret, &value.len().to_string(), &state]);
         plan.step(step.action(), &secret, state);
@@ -142,7 +146,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     let creations = steps.iter().filter(|planned| planned.step == ImportStep::Create);
     let new_names: Vec<&str> = creations.map(|planned| planned.secret.as_str()).collect();
     session.check_new_secrets(new_names.iter().copied()).await?;
-    note_recreated_secrets(&new_names, session).await?;
+    check_recreated_secrets(&new_names, &format!("{LABEL}={}", import.name), session).await?;
     note_absent(&import.name, &absent, &mut table, &session.output);
     plan.listing = Some(table.into());
     if !session.approve_plan(Ask::Always, plan).await? {
@@ -152,7 +156,7 @@ pub async fn run(import: &EnvImport, session: &mut Session) -> Result<(), Report
     // `note_absent` has already reported each empty variable whose secret keeps its value. Drop those steps, so that we
     // don't report them again.
     steps.retain(|planned| !(planned.step == ImportStep::Empty && absent.contains_key(&planned.secret)));
-    import_all(&import.name, steps, session).await?;
+    import_all(import, steps, session).await?;
     session.output.done(format!("imported environment {}", import.name));
     Ok(())
 }
@@ -204,12 +208,13 @@ fn check_case_conflicts(
     Ok(())
 }
 
-/// Carries out all steps, even if some of them fail, and returns their errors together.
-async fn import_all(environment: &str, steps: Vec<PlannedImport>, session: &mut Session) -> Result<(), Report> {
+/// Carries out all steps, even if some of them fail, waits for their rotations, and returns the errors together.
+async fn import_all(import: &EnvImport, steps: Vec<PlannedImport>, session: &mut Session) -> Result<(), Report> {
     let mut errors = Vec::new();
     let mut rotations = 0_usize;
+    let mut started = Vec::new();
     for PlannedImport { secret, value, step } in steps {
-        match import_one(environment, &secret, &value, step, session).await {
+        match import_one(&import.name, &secret, &value, step, &mut started, session).await {
             Ok(Some(index)) => {
                 if step == ImportStep::Rotate {
                     rotations += 1;
@@ -221,6 +226,12 @@ async fn import_all(environment: &str, steps: Vec<PlannedImport>, session: &mut 
         }
     }
 
+    if session.waits(import.detach)
+        && let Err(report) = wait_for_rotations(&started, session).await
+    {
+        errors.push(report);
+        return batch::combine_errors(errors);
+    }
     // Someone who imports the wrong file would overwrite real values. Without this note, the output would look just
     // like that of a harmless first import.
     if rotations > 0 {
@@ -265,22 +276,23 @@ async fn import_one(
     secret: &str,
     value: &Zeroizing<String>,
     step: ImportStep,
+    started: &mut Vec<v1::RotateSecretResponse>,
     session: &mut Session,
 ) -> Result<Option<u64>, Report> {
     let fix = format!("to use the file's value, run `wardroom secret rotate {secret} FILE`");
     let note = match step {
         ImportStep::Create => return create(env, secret, value, session).await.map(Some),
-        ImportStep::Rotate => return import_value(secret, value, session).await.map(Some),
+        ImportStep::Rotate => return import_value(secret, value, started, session).await.map(Some),
         ImportStep::Restore(version) => {
             session.output.note(&format!("{secret} is set back to the value of version {version}"));
-            return import_value(secret, value, session).await.map(Some);
+            return import_value(secret, value, started, session).await.map(Some);
         }
         ImportStep::RestoreDestroyed(version) => {
             session.output.warn(&format!(
                 "{secret} is set back to the value of version {version}, which was revoked or destroyed; if that value \
                  has leaked, rotate the secret"
             ));
-            return import_value(secret, value, session).await.map(Some);
+            return import_value(secret, value, started, session).await.map(Some);
         }
         ImportStep::Unchanged => return Ok(None),
         ImportStep::LabelAsImported(version) => {
@@ -293,10 +305,9 @@ async fn import_one(
             )
         }
         ImportStep::KeepNewer(Replaced::Unknown(version)) => {
-            format!(
-                "was not changed: version {version} was deleted, so it is unknown whether the file has changed; \
-                 {fix}"
-            )
+            let cause = format!("version {version} was deleted, so it is unknown whether the file has changed");
+            return Err(Report::new(Exit::Conflict, format!("{secret} was not changed: {cause}"))
+                .hint(format!("remove the variable from the file, or {fix}")));
         }
         ImportStep::Empty => "was not created, because the value is empty".to_owned(),
     };
@@ -387,7 +398,7 @@ async fn create(env: &str, name: &str, value: &Zeroizing<String>, session: &Sess
 }
 
 /// Decides what to do with a variable that has `value` in the file. `existing` is the variable's secret, if there is
-/// one already. Also returns the services that the step may restart. Fails if the managers would refuse the rotation.
+/// one already. Also returns what the step may do to services. Fails if the managers would refuse the rotation.
 ///
 /// If the secret was rotated or revoked after the last import, and the file hasn't changed, we leave the secret alone.
 /// Otherwise importing the same file again would undo that rotation or revocation.
@@ -423,18 +434,26 @@ async fn choose_step(
     let restarts = plan.steps.iter().filter(|step| step.action() == v1::PlanAction::Restart);
     let mut restarted_services: Vec<String> = restarts.map(|step| step.subject.clone()).collect();
     restarted_services.dedup();
-    Ok((step, restarted_services))
+    let restarts = (!restarted_services.is_empty()).then(|| format!("may restart {}", restarted_services.join(", ")));
+    Ok((step, restarts.into_iter().chain(plan.outages()).collect()))
 }
 
 /// Rotates the secret to the file's value, and records the new version as the one that came from the file. Returns the
-/// Raft index of the rotation.
-async fn import_value(name: &str, value: &Zeroizing<String>, session: &Session) -> Result<u64, Report> {
+/// Raft index of the rotation, and adds the rotation to `started`.
+async fn import_value(
+    name: &str,
+    value: &Zeroizing<String>,
+    started: &mut Vec<v1::RotateSecretResponse>,
+    session: &Session,
+) -> Result<u64, Report> {
     let answer = session.call(rotate_request(name, value)).await?;
     let has_created_version = answer.version > 0;
     if has_created_version {
         record_deployed_version(name, answer.version, session).await?;
     }
-    Ok(answer.index)
+    let index = answer.index;
+    started.push(answer);
+    Ok(index)
 }
 
 /// Builds the request for a new version. If the secret already has this value, the request changes nothing, and its

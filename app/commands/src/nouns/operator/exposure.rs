@@ -13,6 +13,7 @@ use wardroom_view::exposure::known_values::{Knowledge, PastAccess};
 use wardroom_view::format::count;
 
 use crate::batch;
+use crate::follow::change::wait_for_rotations;
 use crate::output::Ask;
 use crate::output::Plan;
 use crate::output::check_runnable;
@@ -27,6 +28,9 @@ pub struct OperatorExposure {
     /// Rotate the values that the managers can replace automatically
     #[arg(long)]
     pub rotate: bool,
+    /// Return without waiting for the tasks to confirm
+    #[arg(short, long, requires = "rotate")]
+    pub detach: bool,
 }
 
 /// A secret whose current value the operator may know, and the reason why.
@@ -139,13 +143,13 @@ pub async fn run(arguments: &OperatorExposure, session: &mut Session) -> Result<
     if !arguments.rotate || replaceable_names.is_empty() {
         return session.output.rows(&table(name, &exposed_values));
     }
-    rotate(name, &exposed_values, &replaceable_names, session).await
+    rotate(arguments, &exposed_values, &replaceable_names, session).await
 }
 
 /// Asks for confirmation, and then rotates the secrets in `replaceable_names`. These are the `exposed_values`, which
 /// the operator `name` may still know, for which the managers can generate or fetch a new value.
 async fn rotate(
-    name: &str,
+    OperatorExposure { name, detach, .. }: &OperatorExposure,
     exposed_values: &[ExposedValue],
     replaceable_names: &[String],
     session: &mut Session,
@@ -167,6 +171,7 @@ async fn rotate(
         .await;
     }
 
+    let mut started = Vec::new();
     batch::change(replaceable_names, session, async |session, secret| {
         // `exposed_values` is sorted by the name of the secret.
         let value = match exposed_values.binary_search_by(|value| natural_order(&value.secret.name, secret)) {
@@ -174,7 +179,8 @@ async fn rotate(
             Err(_) => None,
         };
         let request = v1::RotateSecretRequest { reference: secret.to_owned(), value, ..Default::default() };
-        Ok(Some(session.call(request).await?.rotation_id))
+        started.push(session.call(request).await?);
+        Ok(started.last().map(|answer| answer.rotation_id.clone()))
     })
     .await?;
 
@@ -192,5 +198,8 @@ async fn rotate(
     session.output.warn(&format!(
         "the values that {name} knows are kept for rollback; to destroy them, run `wardroom secret prune --keep 0 NAME`"
     ));
+    if session.waits(*detach) {
+        wait_for_rotations(&started, session).await?;
+    }
     Ok(())
 }

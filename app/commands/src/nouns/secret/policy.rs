@@ -280,6 +280,17 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
     warnings
 }
 
+/// The outages that a rotation's plan warns of, if the request sets or changes a schedule.
+async fn scheduled_outages(secret: &v1::Secret, request: &v1::UpdateSecretRequest, session: &Session) -> Vec<String> {
+    if request.schedule.is_none() && (secret.schedule.is_none() || request.max_age_ms.unwrap_or(0) == 0) {
+        return Vec::new();
+    }
+    let rotate = v1::RotateSecretRequest { reference: secret.id.clone(), ..Default::default() };
+    // The settings can be changed even while a rotation would be refused.
+    let plan = session.leader_plan(&rotate, Kind::Secret, &secret.name).await.unwrap_or_default();
+    plan.outages().map(|outage| format!("in each rotation: {outage}")).collect()
+}
+
 /// `secret update`: changes a secret's settings but not its value, and prints any new time limits.
 pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), Report> {
     check_expiry_supported(update.expires, session).await?;
@@ -287,14 +298,22 @@ pub async fn update(update: &SecretUpdate, session: &mut Session) -> Result<(), 
     check_schedule_supported(&update.schedule, session).await?;
     let message = update_request(update)?;
     let secret = secret_unless_version_name(&update.reference, session).await?;
-    if !session.approve(Ask::Never, Calls::of(&message), async { Ok(update_plan(&secret, &message)) }).await? {
+    let outages = scheduled_outages(&secret, &message, session).await;
+    let plan = async {
+        let mut plan = update_plan(&secret, &message);
+        for outage in &outages {
+            plan.warn(outage.clone());
+        }
+        Ok(plan)
+    };
+    if !session.approve(Ask::Never, Calls::of(&message), plan).await? {
         return Ok(());
     }
 
     let warnings = update_warnings(&secret, &message);
     let answer = session.call_about(message, Kind::Secret, &update.reference).await?;
-    for text in warnings {
-        session.output.warn(&text);
+    for text in warnings.iter().chain(&outages) {
+        session.output.warn(text);
     }
     session.output.done(format!("updated the settings of {}", secret.name));
     note_if_expired(update.expires, &session.output);

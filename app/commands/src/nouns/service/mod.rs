@@ -167,7 +167,8 @@ pub async fn create(create: &ServiceCreate, session: &mut Session) -> Result<(),
     };
 
     let calls = Calls::of(&v1::CreateServiceRequest { spec: Some(spec.clone()), ..Default::default() });
-    if !session.approve(Ask::Never, calls, creation_plan(&spec, create.name.is_some(), session)).await? {
+    let ask = Ask::on_terminal_if(create.take_over);
+    if !session.approve(ask, calls, creation_plan(&spec, create.name.is_some(), session)).await? {
         return Ok(());
     }
 
@@ -249,6 +250,9 @@ async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session
         plan.grants.push(edit);
     }
 
+    if let Some(warning) = spec.take_over_warning() {
+        plan.warn(warning);
+    }
     if !session.nodes().await?.iter().any(|node| node.runs_tasks && node.state() == v1::NodeState::Ready) {
         plan.warn("no node is ready to run tasks");
     }

@@ -48,7 +48,9 @@ pub async fn update_with_retry(
         let grants = grant_edits(&service, &spec);
         let plan = make_plan(&service, &grants).with_kind(Kind::Service);
         let plan = Plan { grants, ..plan };
-        if !session.approve_request(Ask::Never, &mut message, plan).await? {
+        let takes_over =
+            spec.take_over_warning().is_some() && service.spec.as_ref().is_some_and(|old| old.run != spec.run);
+        if !session.approve_request(Ask::on_terminal_if(takes_over), &mut message, plan).await? {
             return Ok(None);
         }
 

@@ -61,7 +61,7 @@ pub async fn check(
         }
     }
     let is_checked_by_managers = check_with_managers(&secrets, &services, session).await?;
-    compare::note_recreated_secrets(&new_names, session).await?;
+    compare::check_recreated_secrets(&new_names, &compare::owner_label(stack), session).await?;
     Ok(Checked { comparisons, is_checked_by_managers })
 }
 

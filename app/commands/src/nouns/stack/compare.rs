@@ -9,6 +9,7 @@ use wardroom_api::v1;
 use wardroom_docker::display_name;
 use wardroom_docker::earlier_values::{Replaced, reason_to_skip_deployment, restored_version};
 use wardroom_report::{Exit, Report};
+use wardroom_spec::compose::{NAMESPACE_LABEL, Stack};
 use wardroom_spec::config_name::CONFIG_PREFIX;
 
 use crate::output::check_runnable;
@@ -55,14 +56,29 @@ pub async fn compare(
     // The managers return no plan if the current version already has this value.
     let Some(plan) = &answer.plan else { return Ok(Comparison::Current) };
 
+    let rotate = format!("`wardroom {} rotate {} FILE`", noun(&secret.name), display_name(&secret.name));
     let reason_to_keep = match reason_to_skip_deployment(secret, plan) {
+        Some(Replaced::Since(number))
+            if secret.current > 0
+                && secret.version(number).is_some_and(|old| old.state() == v1::VersionState::Revoked) =>
+        {
+            let text = format!("{subject}: the file has the value of the revoked version {number}");
+            return Err(Report::new(Exit::Conflict, text).hint("nothing was changed; put another value in the file"));
+        }
         Some(Replaced::Since(version)) => {
             format!("the file still has the value of version {version}, which has since been replaced")
         }
-        Some(Replaced::Unknown(version)) => format!(
-            "the secret was rotated and version {version}, which had the file's value, was deleted, so it is unknown \
-             whether the file has changed"
-        ),
+        Some(Replaced::Unknown(version)) if secret.current == 0 => {
+            format!("the file may still have the value of the deleted version {version}")
+        }
+        Some(Replaced::Unknown(version)) => {
+            let text = format!("{subject}: the file may still have the value of the deleted version {version}");
+            return Err(Report::new(Exit::Conflict, text).hint(format!(
+                "nothing was changed; if the file has a new value, run {rotate}; to keep the current one, replace \
+                 `file` with `external: true` and `name: {}`",
+                display_name(&secret.name)
+            )));
+        }
         None => {
             check_runnable(plan).map_err(|report| report.with_context(&subject))?;
             if let Some(version) = restored_version(secret, plan) {
@@ -72,7 +88,6 @@ pub async fn compare(
         }
     };
 
-    let rotate = format!("`wardroom {} rotate {} FILE`", noun(&secret.name), display_name(&secret.name));
     let is_revoked = secret.current == 0;
     if is_revoked && is_used {
         let hint =
@@ -113,7 +128,12 @@ pub fn value_bytes(value: Option<&v1::Value>) -> Option<&[u8]> {
 /// and then removed. The user's file may still contain the old, replaced value.
 ///
 /// We have to search the audit log for this, because the removed secret has no versions left to compare with.
-pub async fn note_recreated_secrets(new_names: &[&str], session: &mut Session) -> Result<(), Report> {
+/// So a revoked secret is refused. `owner_label` marks the secrets of the stack or environment.
+pub async fn check_recreated_secrets(
+    new_names: &[&str],
+    owner_label: &str,
+    session: &mut Session,
+) -> Result<(), Report> {
     if new_names.iter().all(|name| name.starts_with(CONFIG_PREFIX)) {
         return Ok(());
     }
@@ -124,14 +144,24 @@ pub async fn note_recreated_secrets(new_names: &[&str], session: &mut Session) -
         if record.action == "secret.create" {
             continue;
         }
-        let verb = if record.action == "secret.revoke" { "revoked" } else { "rotated" };
+        if record.action == "secret.revoke" {
+            let text = format!("secret {name} was revoked and then removed, and the file may still have its value");
+            let create = format!("wardroom secret create --label {owner_label} {name} FILE");
+            let hint = format!("nothing was changed; put a new value in the file, and store it first with `{create}`");
+            return Err(Report::new(Exit::Conflict, text).hint(hint));
+        }
         session.output.note(&format!(
-            "secret {name} was {verb} at {} and then removed; it is re-created from the file, which may still contain \
+            "secret {name} was rotated at {} and then removed; it is re-created from the file, which may still contain \
              the old value",
             time::rfc3339(record.at_ms)
         ));
     }
     Ok(())
+}
+
+pub fn owner_label(stack: &Stack) -> String {
+    let name = stack.secrets.iter().find_map(|secret| secret.labels.get(NAMESPACE_LABEL));
+    format!("{NAMESPACE_LABEL}={}", name.map_or("STACK", String::as_str))
 }
 
 /// Finds the last creation, rotation or revocation of each secret, by lowercase name. `records` must be oldest first.
@@ -145,5 +175,10 @@ fn last_changes(records: &[v1::AuditRecord]) -> BTreeMap<String, &v1::AuditRecor
 /// Summarizes a manager's plan in one line.
 pub fn summary(plan: Option<&v1::Plan>) -> String {
     let Some(plan) = plan else { return String::new() };
-    plan.steps.iter().map(|step| format!("{}: {}", step.subject, step.detail)).collect::<Vec<_>>().join("; ")
+    plan.steps
+        .iter()
+        .map(|step| format!("{}: {}", step.subject, step.detail))
+        .chain(plan.outages())
+        .collect::<Vec<_>>()
+        .join("; ")
 }

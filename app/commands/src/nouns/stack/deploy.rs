@@ -82,7 +82,8 @@ pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Repo
     let mut outcome = deployment.run_steps(&steps, session).await;
     if outcome.is_ok() {
         super::report_deployed(&deploy.name, &session.output);
-        outcome = deployment.finish(deploy.detach, session).await;
+        let rotates = deployment.completed.iter().any(|step| !step.rotation_id.is_empty());
+        outcome = deployment.finish(deploy.detach.unwrap_or(!rotates), session).await;
     }
     let mut errors = deployment.deferred_errors;
     if let Err(report) = outcome {
@@ -168,7 +169,11 @@ impl Deployment<'_> {
         });
         let grants = grant_rows::edits(self.stack, existing_services, removed_services);
         rows.extend(grants.iter().map(grant_rows::row));
-        Ok(super::deployment_plan(self.name, &rows, grants))
+        let mut plan = super::deployment_plan(self.name, &rows, grants);
+        for warning in self.stack.services.iter().filter_map(|service| service.value.take_over_warning()) {
+            plan.warn(warning);
+        }
+        Ok(plan)
     }
 
     /// Asks the manager what updating a service would do, and summarizes that in one line.

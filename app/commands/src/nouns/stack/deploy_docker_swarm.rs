@@ -95,7 +95,7 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
     if session.output.is_json() {
         return session.output.json(&super::listing(&deploy.name, &steps).document);
     }
-    if client_version < FIRST_CLIENT_WITH_DETACH && !deploy.detach {
+    if client_version < FIRST_CLIENT_WITH_DETACH && deploy.detach == Some(false) {
         let text = format!(
             "this version of docker cannot wait for a stack; `wardroom stack ps {}` shows its tasks",
             deploy.name
@@ -187,7 +187,7 @@ fn deploy_command(deploy: &StackDeploy, host: &EngineHost, client_version: u32) 
         docker.args(["--resolve-image", when]);
     }
     if client_version >= FIRST_CLIENT_WITH_DETACH {
-        docker.arg(format!("--detach={}", deploy.detach));
+        docker.arg(format!("--detach={}", deploy.detach.unwrap_or(true)));
     }
     docker
 }

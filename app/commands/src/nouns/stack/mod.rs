@@ -107,10 +107,10 @@ pub struct StackDeploy {
     /// Remove services and unused secrets that the compose files no longer define
     #[arg(long)]
     pub prune: bool,
-    /// Return without waiting for the tasks to start; use --detach=false to wait
-    #[arg(short, long, value_name = "BOOL", default_value_t = true, action = ArgAction::Set,
+    /// Return at once; --detach=false waits for the tasks (default: wait only if a secret is rotated)
+    #[arg(short, long, value_name = "BOOL", action = ArgAction::Set,
         num_args = 0..=1, require_equals = true, default_missing_value = "true")]
-    pub detach: bool,
+    pub detach: Option<bool>,
     /// Send your registry credentials to the workers
     #[arg(long)]
     pub with_registry_auth: bool,

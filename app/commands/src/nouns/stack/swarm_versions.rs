@@ -60,7 +60,7 @@ pub async fn choose(
             versions.insert((section, definition.key.clone()), version);
         }
     }
-    compare::note_recreated_secrets(&new_names, session).await?;
+    compare::check_recreated_secrets(&new_names, &compare::owner_label(stack), session).await?;
     Ok((versions, steps))
 }
 
@@ -176,11 +176,12 @@ async fn choose_by_value(
             // Without labels, Docker's client uses the existing version and ignores the outdated value in the file.
             version: Some(Version { name: current_name.to_owned(), labels: None }),
         },
-        Comparison::Changed(next) => Choice {
-            action: StepAction::Rotate,
-            detail: format!("becomes {}", next.version_name),
-            version: labelled_version(secret_name, &next.version_name, next.version),
-        },
+        Comparison::Changed(next) => {
+            let mut details = vec![format!("becomes {}", next.version_name)];
+            details.extend(next.plan.iter().flat_map(v1::Plan::outages));
+            let version = labelled_version(secret_name, &next.version_name, next.version);
+            Choice { action: StepAction::Rotate, detail: details.join("; "), version }
+        }
     })
 }
 

@@ -1,5 +1,6 @@
 //! Reports services that do not run as they should.
 
+mod outages;
 pub(super) mod placement;
 
 use wardroom_api::v1::{Service, Task, TaskState};
@@ -25,6 +26,7 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
             continue;
         }
         report_invalid_setting(view, service, findings);
+        outages::add_findings(view, service, tasks, findings);
         report_status(view, service, tasks, now_ms, findings);
     }
 }
@@ -47,7 +49,7 @@ fn report_status(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms:
             report_failure(service, &status_of_tasks, Check::Service, Severity::Failure, findings);
         }
         ServiceStatus::Failed(_) => report_failure(service, &status, Check::Service, Severity::Failure, findings),
-        ServiceStatus::Settled => {
+        ServiceStatus::Settled | ServiceStatus::Delivered | ServiceStatus::Stopped => {
             report_repeated_failures(service, tasks, now_ms, findings);
             report_missing_files(view, service, tasks, findings);
         }

@@ -1,8 +1,8 @@
 //! Applies the options of `service update` to a spec. Removals come before additions, so that one command can replace
 //! an element of a list.
 
-use wardroom_api::Labeled;
 use wardroom_api::v1::{self, Executor};
+use wardroom_api::{Labeled, TAKE_OVER_LABEL};
 use wardroom_report::Report;
 
 use super::parse_options::{self, container_only_error};
@@ -35,7 +35,7 @@ pub fn apply_update(
         run.image.clone_from(image);
     }
     parse_options::set_reload_hook(&changes.reload, run)?;
-    run.take_over = changes.take_over.unwrap_or(run.take_over);
+
     if let Some(text) = &changes.args {
         run.command = parse_options::split_arguments("--args", text)?;
         check_command(run)?;
@@ -44,7 +44,26 @@ pub fn apply_update(
     run.force = run.force.saturating_add(update.force.into());
     let mut notes = changes.settings.notes.clone();
     notes.extend(parse_options::apply(&changes.settings.given, &mut spec)?);
+    set_take_over(changes.take_over, before, &mut spec);
     Ok(UpdatedSpec { spec, notes })
+}
+
+/// Makes `--take-over` apply to the names that this command adds or, if it adds none, to all names of the service.
+fn set_take_over(option: Option<bool>, before: &v1::ServiceSpec, spec: &mut v1::ServiceSpec) {
+    let added: Vec<&str> =
+        spec.grants.iter().filter(|grant| !before.grants.contains(grant)).map(|grant| grant.target.as_str()).collect();
+    if option.is_none() && added.is_empty() {
+        return;
+    }
+    let run = spec.run.get_or_insert_default();
+    run.take_over = option.unwrap_or(false);
+    // This tells the managers that the option was given again.
+    run.force = run.force.saturating_add(run.take_over.into());
+    if run.take_over && !added.is_empty() {
+        spec.labels.insert(TAKE_OVER_LABEL.to_owned(), added.join(","));
+    } else {
+        spec.labels.remove(TAKE_OVER_LABEL);
+    }
 }
 
 /// Takes a secret away from the service. If `reference` is the name of one version, such as `db_v2`, only the grants

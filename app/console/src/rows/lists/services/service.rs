@@ -125,7 +125,7 @@ pub fn files_heading<'a>(mut grants: impl Iterator<Item = &'a Grant>) -> &'stati
 pub fn status_text(status: &ServiceStatus) -> Text {
     let (symbol, tone) = match status {
         ServiceStatus::Settled => (symbol::GOOD, Tone::Good),
-        ServiceStatus::Done => (symbol::GOOD, Tone::Dim),
+        ServiceStatus::Delivered | ServiceStatus::Stopped | ServiceStatus::Done => (symbol::GOOD, Tone::Dim),
         ServiceStatus::Waiting(wait) if wait.previous_failure.is_some() => (symbol::WARNING, Tone::Warning),
         ServiceStatus::Waiting(_) => (symbol::UNDER_WAY, Tone::Accent),
         ServiceStatus::Failed(_) | ServiceStatus::Paused(_) | ServiceStatus::RolledBack(_) => (symbol::BAD, Tone::Bad),
