@@ -128,9 +128,19 @@ impl Service {
         self.running().count() as u64
     }
 
-    pub(crate) fn runs_only_previous_spec(&self) -> bool {
-        let previous = &self.raw["PreviousSpec"]["TaskTemplate"]["ContainerSpec"];
-        self.running().all(|task| task["Spec"]["ContainerSpec"] == *previous)
+    /// Whether the write that followed `before` has met an unfinished update.
+    pub(crate) fn has_interrupted(&self, before: &Self) -> bool {
+        before.state() == "updating" || !before.has_all_tasks() || self.raw["PreviousSpec"] != before.raw["Spec"]
+    }
+
+    pub(crate) fn has_all_tasks(&self) -> bool {
+        let spec = &self.raw["Spec"]["TaskTemplate"]["ContainerSpec"];
+        self.running().filter(|task| task["Spec"]["ContainerSpec"] == *spec).count() as u64
+            >= self.replicas().unwrap_or(1)
+    }
+
+    pub(crate) fn runs_only_on(&self, node: &str) -> bool {
+        self.running().all(|task| task["NodeID"] == node)
     }
 
     pub(crate) fn runs_on(&self, node: &str) -> bool {

@@ -1,8 +1,8 @@
 //! Checks that wardroom is a good guest on a Docker Swarm that other people use. From a seed, it deploys, rolls back
 //! and scales services, and changes nodes, between and during rotations of their secrets.
 //!
-//! Every command goes to two stacks: `shop` has synced secrets, and `twin` has plain ones. So `twin` shows what Docker
-//! does without wardroom.
+//! Every command goes to two stacks: wardroom rotates the secrets of `shop`, with a sync service or through a context.
+//! `twin` shows what Docker does without wardroom.
 //!
 //! - [`site`] has the machines, and [`docker`] reads the Swarm.
 //! - [`steps`] draws and runs the commands, and compares the stacks.
@@ -27,7 +27,7 @@ use harness::own_engine::own_engine_or_skip;
 use harness::until::StopOnDrop;
 
 use crate::health::Health;
-use crate::site::Site;
+use crate::site::{Setup, Site};
 use crate::steps::Team;
 
 /// The error says which promise is broken.
@@ -70,7 +70,7 @@ fn run_seeds(seeds: Range<u64>, steps: u64, jobs: u64) {
 }
 
 fn passes(seed: u64, steps: u64) -> bool {
-    let Some(site) = Site::or_skip() else { return true };
+    let Some(site) = Site::or_skip(Setup::draw(seed)) else { return true };
     let health = Health::default();
     let is_over = AtomicBool::new(false);
     let verdict = std::thread::scope(|scope| {
@@ -81,8 +81,10 @@ fn passes(seed: u64, steps: u64) -> bool {
         Team::new(&site, health, seed).work(steps)
     });
     let report = match &verdict {
-        Ok(()) if std::env::var_os("TRACE").is_some() => format!("seed {seed}: ok\n{}\n", site.history()),
-        Ok(()) => format!("seed {seed}: ok\n"),
+        Ok(counts) if std::env::var_os("TRACE").is_some() => {
+            format!("seed {seed}: ok, {counts:?}\n{}\n", site.history())
+        }
+        Ok(counts) => format!("seed {seed}: ok, {counts:?}\n"),
         Err(broken) => format!("seed {seed}: {broken}\n{}\n{}\n", site.history(), site.describe()),
     };
     // Unlike `eprintln!`, this shows while a campaign runs.

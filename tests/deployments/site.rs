@@ -1,9 +1,11 @@
-//! Sets up a Docker Swarm of two nodes, and a daemon on its manager that syncs two secrets. Their values are keys of a
-//! provider, which the retire hook revokes. A program with a revoked key does not start, and fails its health check.
+//! Sets up a Docker Swarm of two nodes, with two secrets that a daemon syncs or that a context rotates. Synced values
+//! are keys of a provider, which the retire hook revokes. A program with a revoked key fails its health check.
 
 use std::cell::RefCell;
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::PermissionsExt;
+use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
 use harness::daemon::Daemon;
@@ -16,6 +18,7 @@ use tempfile::TempDir;
 
 use crate::Verdict;
 use crate::docker::{Swarm, eventually, text};
+use crate::random_choices::Dice;
 
 pub(crate) const SECRETS: [&str; 2] = ["db", "tls"];
 pub(crate) const GOOD_IMAGES: [&str; 3] = ["good:1", "good:2", "good:3"];
@@ -50,16 +53,16 @@ services:
     secrets: [{source: db, target: db}, {source: tls, target: tls}]
     healthcheck: {test: [CMD, /check], interval: 2s, retries: 2}
     deploy:
-      replicas: REPLICAS
-      update_config: {order: start-first, monitor: 2s, failure_action: rollback}
+      replicas: 2
+      update_config: {parallelism: PARALLELISM, order: start-first, monitor: 2s, failure_action: rollback}
       rollback_config: {order: start-first, monitor: 2s}
   api:
     <<: *program
     secrets: [{source: db, target: db}]
     healthcheck: {test: [CMD, /check], interval: 2s, retries: 2}
     deploy:
-      replicas: REPLICAS
-      update_config: {delay: 1s, monitor: 2s}
+      replicas: 2
+      update_config: {parallelism: PARALLELISM, delay: 1s, monitor: 2s}
       rollback_config: {delay: 1s, monitor: 2s}
   proxy:
     <<: *program
@@ -72,12 +75,48 @@ services:
 networks:
   host: {external: true}
 secrets:
-  db: {external: true, name: PREFIXdb}
-  tls: {external: true, name: PREFIXtls}
+  db: {SOURCE_db, name: PREFIXdb}
+  tls: {SOURCE_tls, name: PREFIXtls}
 "#;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Route {
+    Sync,
+    Context,
+    /// The stack takes its secrets from files, which the team updates after each rotation.
+    ContextAndFiles,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Setup {
+    pub route: Route,
+    parallelism: u64,
+}
+
+impl Setup {
+    pub(crate) fn draw(seed: u64) -> Self {
+        let route = match seed % 4 {
+            2 => Route::Context,
+            3 => Route::ContextAndFiles,
+            _ => Route::Sync,
+        };
+        Self { route, parallelism: *Dice::new(seed, "setup").pick(&[1, 1, 0, 2]) }
+    }
+}
+
+struct RunningRotation(Child);
+
+impl Drop for RunningRotation {
+    fn drop(&mut self) {
+        let _ = self.0.kill();
+        let _ = self.0.wait();
+    }
+}
 
 /// The fields are dropped in this order.
 pub(crate) struct Site {
+    pub setup: Setup,
+    rotations: RefCell<BTreeMap<String, RunningRotation>>,
     daemon: Daemon,
     worker: OwnEngine,
     manager: OwnEngine,
@@ -88,7 +127,7 @@ pub(crate) struct Site {
 }
 
 impl Site {
-    pub(crate) fn or_skip() -> Option<Self> {
+    pub(crate) fn or_skip(setup: Setup) -> Option<Self> {
         let dir = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
         let network = Namespaces::new(2);
         let start = |host: usize| OwnEngine::start(dir.path().join(format!("e{host}")), network.host(host).clone());
@@ -101,13 +140,24 @@ impl Site {
         let program = binary(env!("CARGO_BIN_EXE_wardroom"));
         let daemon = Daemon::with_engine(&program, dir.path(), "m1", manager.socket());
         let (started, history) = (Instant::now(), RefCell::default());
-        let site = Self { daemon, worker, manager, _network: network, dir, started, history };
+        let site = Self {
+            setup,
+            rotations: RefCell::default(),
+            daemon,
+            worker,
+            manager,
+            _network: network,
+            dir,
+            started,
+            history,
+        };
         site.join_worker();
-        site.sync_secrets();
+        site.note(&format!("# {setup:?}"));
+        site.create_secrets();
         Some(site)
     }
 
-    fn sync_secrets(&self) {
+    fn create_secrets(&self) {
         let provider = self.dir.path().join("provider");
         let hook = self.daemon.state_dir.join("hooks/retire");
         fs::create_dir_all(&provider).unwrap();
@@ -115,6 +165,16 @@ impl Site {
         fs::write(provider.join("revoked"), "").unwrap();
         fs::write(&hook, format!("#!/bin/sh\necho \"$(cat)\" >>{}/revoked\n", provider.display())).unwrap();
         fs::set_permissions(&hook, fs::Permissions::from_mode(0o700)).unwrap();
+        for secret in SECRETS {
+            self.manager.docker(&["secret", "create", &format!("twin_{secret}"), &self.save("plain", "plain")]);
+            let file = self.save(secret, &format!("{secret}-1"));
+            if self.setup.route == Route::Context {
+                self.manager.docker(&["secret", "create", secret, &file]);
+            }
+        }
+        if self.setup.route != Route::Sync {
+            return;
+        }
         self.daemon.run(&["swarm", "init", "--listen-addr", &self.daemon.address]).ok();
         for secret in SECRETS {
             let value = format!("{secret}-1");
@@ -124,15 +184,13 @@ impl Site {
                     value.as_bytes(),
                 )
                 .ok();
-            self.manager.docker(&["secret", "create", &format!("twin_{secret}"), &self.save("plain", "plain")]);
         }
         self.ask("service create --name sync --executor swarm --update-monitor 300ms --secret db --secret tls").ok();
     }
 
-    fn save(&self, name: &str, content: &str) -> String {
-        let path = self.dir.path().join(name);
-        fs::write(&path, content).unwrap();
-        path.display().to_string()
+    pub(crate) fn save(&self, name: &str, content: &str) -> String {
+        fs::write(self.path(name), content).unwrap();
+        self.path(name)
     }
 
     pub(crate) fn swarm(&self) -> Swarm {
@@ -149,12 +207,56 @@ impl Site {
 
     /// Runs a command of wardroom that is left out of the history.
     pub(crate) fn ask(&self, line: &str) -> CommandOutput {
-        self.daemon.run(&line.split(' ').collect::<Vec<_>>())
+        if self.setup.route == Route::Sync {
+            self.daemon.run(&line.split(' ').collect::<Vec<_>>())
+        } else {
+            self.on_context(line).output().unwrap().into()
+        }
     }
 
-    pub(crate) fn rotate(&self, secret: &str, value: &str) {
-        self.note(&format!("echo {value} | wardroom secret rotate {secret} - --detach"));
-        self.daemon.feed(&["secret", "rotate", secret, "-", "--yes", "--detach"], value.as_bytes()).ok();
+    fn on_context(&self, line: &str) -> Command {
+        let mut command = Command::new(binary(env!("CARGO_BIN_EXE_wardroom")));
+        command.env_clear().env("HOME", self.dir.path()).args(line.split(' '));
+        command.env("WARDROOM_HOST", format!("docker://{}", self.manager.socket().display()));
+        command
+    }
+
+    /// Whether a command still rotates the secret through the context. Fails if the last one has failed.
+    pub(crate) fn is_rotating(&self, secret: &str) -> Verdict<bool> {
+        let mut rotations = self.rotations.borrow_mut();
+        let Some(RunningRotation(command)) = rotations.get_mut(secret) else { return Ok(false) };
+        match command.try_wait().unwrap() {
+            Some(status) if !status.success() => Err(self.read(&format!("{secret}.log"))),
+            status => Ok(status.is_none()),
+        }
+    }
+
+    pub(crate) fn path(&self, name: &str) -> String {
+        self.dir.path().join(name).display().to_string()
+    }
+
+    pub(crate) fn read(&self, name: &str) -> String {
+        fs::read_to_string(self.path(name)).unwrap_or_default()
+    }
+
+    /// Starts a rotation, and returns its plan.
+    pub(crate) fn rotate(&self, secret: &str, value: &str) -> Verdict<String> {
+        // The previous rotation has ended, so its value belongs in the stack's file.
+        let _ = fs::rename(self.path(&format!("{secret}.new")), self.path(secret));
+        let option = if self.setup.route == Route::Sync { "--detach" } else { "--erase-old" };
+        let line = format!("secret rotate {secret} {} --yes {option}", self.save(&format!("{secret}.new"), value));
+        self.note(&format!("wardroom {line}  # {value}"));
+        let plan = self.ask(&format!("{line} --plan")).ok();
+        if self.setup.route == Route::Sync {
+            self.ask(&line).ok();
+            return Ok(plan);
+        }
+        let log = fs::File::create(self.path(&format!("{secret}.log"))).unwrap();
+        let command = self.on_context(&line).stdout(Stdio::null()).stderr(log).spawn().unwrap();
+        self.rotations.borrow_mut().insert(secret.to_owned(), RunningRotation(command));
+        let swarm = self.swarm();
+        let is_stored = || swarm.list("secrets").iter().any(|stored| swarm.secret_has(text(&stored["ID"]), value));
+        eventually(|| is_stored().then(|| plan.clone()).ok_or(format!("no secret has the value {value}")))
     }
 
     pub(crate) fn docker(&self, line: &str) -> Verdict {
@@ -164,14 +266,24 @@ impl Site {
     }
 
     pub(crate) fn deploy(&self, stack: &str, image: &str, release: u32) -> Verdict {
-        // Only the outcome of the twin's deployments matters, and each container takes CPU time.
-        let (prefix, replicas) = if stack == "twin" { ("twin_", "1") } else { ("", "2") };
-        let file = STACK
+        let prefix = if stack == "twin" { "twin_" } else { "" };
+        let mut file = STACK
             .replace("IMAGE", image)
             .replace("NUMBER", &release.to_string())
             .replace("PROVIDER", &self.dir.path().join("provider").display().to_string())
             .replace("PREFIX", prefix)
-            .replace("REPLICAS", replicas);
+            .replace("PARALLELISM", &self.setup.parallelism.to_string());
+        for secret in SECRETS {
+            let has_file = stack == "shop" && self.setup.route == Route::ContextAndFiles;
+            let new_value = self.read(&format!("{secret}.new"));
+            let is_rotated =
+                || !self.is_rotating(secret).unwrap_or(true) || self.swarm().secret_has(secret, &new_value);
+            if has_file && !new_value.is_empty() && is_rotated() {
+                self.save(secret, &new_value);
+            }
+            let source = if has_file { format!("file: {secret}") } else { "external: true".to_owned() };
+            file = file.replace(&format!("SOURCE_{secret}"), &source);
+        }
         let path = self.save(&format!("{image}.yml"), &file);
         self.docker(&format!("stack deploy --resolve-image never -c {path} {stack}"))
     }

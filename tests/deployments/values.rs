@@ -60,7 +60,7 @@ impl Values {
         })
     }
 
-    /// For a Swarm in which nothing is paused and no job is left.
+    /// For a Swarm in which nothing is paused.
     pub(crate) fn are_all_current(&self, site: &Site) -> Verdict {
         eventually(|| match self.behind(site).first() {
             Some(name) => Err(format!("{name} lacks a current value")),
@@ -93,6 +93,9 @@ pub(crate) fn is_rotating(site: &Site) -> bool {
 /// Every value works, so the last rotation of the secret has to succeed.
 pub(crate) fn await_rotation(site: &Site, secret: &str) -> Verdict {
     eventually(|| {
+        if site.is_rotating(secret)? {
+            return Err(format!("the command that rotates {secret} does not end"));
+        }
         let rotations = rotations(site);
         let last = rotations.iter().find(|rotation| rotation["secret"] == secret).unwrap();
         let outcome = format!("the rotation of {secret} is {}: {}", last["phase"], last["message"]);

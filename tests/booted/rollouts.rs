@@ -1,0 +1,37 @@
+//! Checks with the real systemd that a rotation keeps a unit running somewhere, and leaves a stopped unit stopped.
+
+use crate::machine::Machine;
+
+/// All machines write to one log. With a bad key, the program crashes after systemd has reported its start.
+const UNIT: &str = "[Service]\nType=exec\nRestart=always\nLoadCredential=key:/run/wardroom/files/rolled/rolled_key
+ExecStartPost=sh -c 'echo up %H >>/srv/shared/rolled.log'
+ExecStopPost=sh -c 'echo down %H >>/srv/shared/rolled.log'
+ExecStart=sh -c 'grep -q good %d/key && exec sleep 9999; sleep 0.3; exit 3'\n";
+
+pub(crate) fn a_unit_is_restarted_on_one_machine_at_a_time_and_watched(machines: &[Machine; 3]) {
+    let [m1, _, m2] = machines;
+    for machine in machines {
+        machine.write("/etc/systemd/system/rolled.service", UNIT);
+    }
+    m1.ok("printf good-1 | wardroom secret create rolled_key -");
+    m1.ok("wardroom service create --name rolled --executor files --mode global --secret rolled_key \
+           --restart-unit rolled --update-monitor 2s");
+    let rotate = |value| m1.run(&format!(": >rolled.log; printf {value} | wardroom secret rotate rolled_key - --yes"));
+    let states = || machines.each_ref().map(|machine| machine.ok("systemctl show -P ActiveState rolled"));
+
+    assert!(rotate("good-2").ok().contains("verified in 3 tasks"));
+    assert_eq!(m1.ok("xargs <rolled.log"), "down m1 up m1 down m2 up m2 down w1 up w1");
+    rotate("bad-3").refused(1, &["rolled back", "unit rolled has exited"]);
+    assert_eq!(m1.ok("sort -u rolled.log | xargs"), "down m1 up m1");
+    assert_eq!(states(), ["active"; 3]);
+
+    m2.ok("systemctl stop rolled");
+    assert!(rotate("good-4").ok().contains("on m2 (stopped)"));
+    m1.ok("wardroom secret revoke rolled_key --yes");
+    m1.wait_until("wardroom service ls | grep 'rolled.*stopped'");
+    assert_eq!(states(), ["inactive"; 3]);
+    rotate("good-5").ok();
+    m1.ok("wardroom service update --secret-add rolled_key rolled");
+    assert_eq!(states(), ["active", "active", "inactive"]);
+    m1.ok("wardroom service rm rolled; wardroom secret rm rolled_key");
+}
