@@ -13,7 +13,8 @@ use crate::inspect::why::{document, page};
 use crate::session::{ServiceOrTask, Session};
 use crate::time;
 
-const NEEDED_KINDS: &[Kind] = &[Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Rotation, Kind::FileRecord];
+const NEEDED_KINDS: &[Kind] =
+    &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::Rotation, Kind::FileRecord];
 
 /// `why`: traces the delivery of a secret to a service or a task. Both are given by name or id.
 pub async fn run(service_ref: &str, secret_ref: &str, session: &mut Session) -> Result<(), Report> {

@@ -56,7 +56,9 @@ fn count_swarm_tasks(queue: &RolloutQueue<'_>, rotation: &Rotation, counts: &mut
         }
     }
     if all > 0 {
-        (counts.tasks, counts.verified, counts.settled) = (all, new, if counts.settled > 0 { new } else { 0 });
+        // Once the Swarm has switched, only jobs and stopping containers have another version.
+        (counts.tasks, counts.verified, counts.settled) =
+            if counts.settled > 0 { (new, new, new) } else { (all, new, 0) };
     }
 }
 
