@@ -13,9 +13,9 @@ pub(crate) fn a_unit_is_restarted_on_one_machine_at_a_time_and_watched(machines:
     for machine in machines {
         machine.write("/etc/systemd/system/rolled.service", UNIT);
     }
-    m1.ok("printf good-1 | wardroom secret create rolled_key -");
+    m1.ok("printf good-1 | wardroom secret create rolled_key - && printf x | wardroom secret create extra -");
     m1.ok("wardroom service create --name rolled --executor files --mode global --secret rolled_key \
-           --restart-unit rolled --update-monitor 2s");
+           --secret extra --restart-unit rolled --update-monitor 2s");
     let rotate = |value| m1.run(&format!(": >rolled.log; printf {value} | wardroom secret rotate rolled_key - --yes"));
     let states = || machines.each_ref().map(|machine| machine.ok("systemctl show -P ActiveState rolled"));
 
@@ -27,11 +27,13 @@ pub(crate) fn a_unit_is_restarted_on_one_machine_at_a_time_and_watched(machines:
 
     m2.ok("systemctl stop rolled");
     assert!(rotate("good-4").ok().contains("on m2 (stopped)"));
+    assert!(m1.ok("wardroom secret revoke rolled_key --plan").contains("unit rolled stops on 3 machines"));
     m1.ok("wardroom secret revoke rolled_key --yes");
     m1.wait_until("wardroom service ls | grep 'rolled.*stopped'");
     assert_eq!(states(), ["inactive"; 3]);
     rotate("good-5").ok();
+    m1.ok("wardroom service update --secret-rm extra rolled");
     m1.ok("wardroom service update --secret-add rolled_key rolled");
     assert_eq!(states(), ["active", "active", "inactive"]);
-    m1.ok("wardroom service rm rolled; wardroom secret rm rolled_key");
+    m1.ok("wardroom service rm rolled; wardroom secret rm rolled_key extra");
 }

@@ -111,6 +111,7 @@ pub struct FileChange {
     /// How many files the task has now, or `None` if it has only just started.
     pub count_before: Option<usize>,
     pub count_after: usize,
+    pub count_removed: usize,
     /// Whether a file is taken away by a revocation, or because its lease has expired.
     pub is_revocation: bool,
     /// How long the programs must run afterwards.

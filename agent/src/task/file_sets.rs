@@ -258,8 +258,8 @@ impl FileSets {
         visible_files.eq(expected_files)
     }
 
-    pub(super) fn published_count(&self) -> usize {
-        self.published.len()
+    pub(super) fn published(&self) -> &[AssignedFile] {
+        &self.published
     }
 
     fn is_withheld(&self, file: &AssignedFile) -> bool {

@@ -238,9 +238,12 @@ impl<'a> Supervisor<'a> {
     }
 
     async fn prepare_change(&mut self, assignment: &AssignedTask, must_change_files: bool) {
+        let before = self.files.sets().published();
+        let targets: BTreeSet<&String> = assignment.files.iter().map(|file| &file.target).collect();
         let change = FileChange {
-            count_before: must_change_files.then(|| self.files.sets().published_count()),
+            count_before: must_change_files.then_some(before.len()),
             count_after: assignment.files.len(),
+            count_removed: before.iter().filter(|file| !targets.contains(&file.target)).count(),
             is_revocation: assignment.loses_revoked_file || !assignment.expired.is_empty(),
             monitor: Duration::from_millis(assignment.monitor_ms),
         };

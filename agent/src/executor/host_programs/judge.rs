@@ -63,7 +63,7 @@ pub(super) struct Observation {
 }
 
 /// The workers of a program, or for `None` the readers of the files.
-type Group = Option<Program>;
+pub(super) type Group = Option<Program>;
 
 impl Observation {
     fn oldest_processes(&self) -> impl Iterator<Item = (Group, (u32, Duration))> {
@@ -118,13 +118,21 @@ pub(super) struct Trial {
     pub(super) before: Observation,
     pub(super) monitor: Duration,
     has_hook: bool,
+    /// The groups whose processes have lasted before the change, and so must last afterwards.
+    pub(super) lasting_groups: BTreeSet<Group>,
     /// The processes that were seen as the oldest of their group before they had run for the monitor time.
     young_processes: BTreeMap<Group, BTreeSet<u32>>,
 }
 
 impl Trial {
     pub(super) fn new(before: Observation, monitor: Duration, has_hook: bool) -> Self {
-        Self { before, monitor, has_hook, young_processes: BTreeMap::new() }
+        Self {
+            lasting_groups: before.stable_groups(monitor),
+            before,
+            monitor,
+            has_hook,
+            young_processes: BTreeMap::new(),
+        }
     }
 
     pub(super) fn time_limit(&self) -> Duration {
@@ -157,18 +165,18 @@ impl Trial {
         }
 
         // A server may stay up while it keeps replacing workers that crash.
-        let unstable = &self.before.stable_groups(self.monitor) - &now.stable_groups(self.monitor);
-        let keeps_exiting =
-            unstable.iter().any(|group| self.young_processes.get(group).is_some_and(|pids| pids.len() > 1));
+        let unstable = &self.lasting_groups - &now.stable_groups(self.monitor);
+        let was_replaced = |group: &Group| self.young_processes.get(group).is_some_and(|pids| pids.len() > 1);
+        let keeps_exiting = unstable.iter().any(was_replaced);
         let is_gone = health != ProgramHealth::Running && self.before.health(self.monitor) == ProgramHealth::Running;
-        let is_starting = now.oldest_processes().any(|(group, (_, age))| {
-            age < self.monitor && (unstable.contains(&group) || health != ProgramHealth::Running)
-        });
+        let is_starting = now
+            .oldest_processes()
+            .any(|(group, (_, age))| age < self.monitor && (!was_replaced(&group) || health != ProgramHealth::Running));
         let may_recover = keeps_exiting || is_starting || (is_gone && health == ProgramHealth::NotWatched);
         if may_recover && elapsed < self.time_limit() {
             None
         } else if keeps_exiting {
-            Some(ProgramHealth::Failed("the program's processes keep exiting".to_owned()))
+            Some(ProgramHealth::Failed("the program's processes keep exiting within the monitor time".to_owned()))
         } else if is_gone {
             Some(ProgramHealth::Failed("the program that has read the files has exited".to_owned()))
         } else {
@@ -224,7 +232,12 @@ mod tests {
             oldest_reader: Some((pid, Duration::from_secs(age.into()))),
             ..one(Program::Unit("app".into()), Running, 0)
         };
-        assert_eq!(trial(worker(99, 60), |at| worker(at, 0)), "20 the program's processes keep exiting");
+        assert_eq!(
+            trial(worker(99, 60), |at| worker(at, 0)),
+            "20 the program's processes keep exiting within the monitor time"
+        );
+        assert_eq!(trial(Observation::default(), |at| worker(at, 0)), "5 healthy");
+        assert_eq!(trial(Observation::default(), |at| worker(1, at.saturating_sub(2))), "7 healthy");
         assert_eq!(trial(worker(99, 60), |at| worker(at.min(2), at.saturating_sub(2))), "7 healthy");
     }
 }

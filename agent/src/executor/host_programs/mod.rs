@@ -10,15 +10,17 @@ mod stopped_units;
 mod unit_state;
 mod watch;
 
+use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 use wardroom_api::ProgramHealth;
 use wardroom_engine::Engine;
 
-use self::judge::Phase;
+use self::judge::{Group, Phase};
 use self::observe::{Observer, hook_units};
 use self::stopped_units::StopCause;
 pub(crate) use self::stopped_units::StoppedUnits;
@@ -31,13 +33,21 @@ pub(super) struct HostPrograms {
     observer: Observer,
     /// The mutex is never locked. It only lets a reference to this struct be held across an `await`.
     health: Mutex<BoxStream<'static, ProgramHealth>>,
+    /// What the last trial has expected.
+    lasting_groups: BTreeSet<Group>,
+    hook_ended_at: Mutex<Instant>,
 }
 
 impl HostPrograms {
     /// `containers` is the machine's engine, with the path that its containers mount to get the files.
     pub(super) fn new(job: &Job, containers: Option<(Engine, PathBuf)>, stopped: StoppedUnits) -> Self {
         let observer = Observer { job: job.clone(), containers, stopped };
-        Self { health: Watch::start(observer.clone(), None).into(), observer }
+        Self {
+            health: Watch::start(observer.clone(), None).into(),
+            observer,
+            lasting_groups: BTreeSet::new(),
+            hook_ended_at: Instant::now().into(),
+        }
     }
 
     /// Waits until the programs' health changes. Can be cancelled without losing anything.
@@ -67,13 +77,24 @@ impl HostPrograms {
         for unit in hook_units(job) {
             let cause = match stopped.get(job, unit) {
                 Some(StopCause::Change) if change.is_revocation && after < before => StopCause::Revocation(before),
-                Some(StopCause::Revocation(needed)) if after >= needed => StopCause::Change,
+                Some(StopCause::Revocation(needed)) => {
+                    // A file that an operator has removed is no longer needed.
+                    let needed = needed.saturating_sub(if change.is_revocation { 0 } else { change.count_removed });
+                    if after >= needed { StopCause::Change } else { StopCause::Revocation(needed) }
+                }
                 _ => continue,
             };
             stopped.set(job, unit, cause);
         }
 
-        let trial = self.observer.begin_trial(change).await;
+        let mut trial = self.observer.begin_trial(change).await;
+        if let Some(trial) = &mut trial {
+            // Soon after a rollback, no process is old yet. Only the last trial knows what is normal.
+            if self.hook_ended_at.get_mut().elapsed() < 2 * trial.time_limit() {
+                trial.lasting_groups.append(&mut self.lasting_groups);
+            }
+            self.lasting_groups.clone_from(&trial.lasting_groups);
+        }
         let health = if trial.is_some() { ProgramHealth::Monitored } else { ProgramHealth::NotWatched };
         self.health = Watch::start(self.observer.clone(), trial).into();
         health
@@ -81,6 +102,12 @@ impl HostPrograms {
 
     /// Runs the service's reload hook, if it has one, which makes the programs read the files of `job`.
     pub(super) async fn run_hook(&self, job: &Job) -> Result<(), ReloadError> {
+        let result = self.reload(job).await;
+        *self.hook_ended_at.lock() = Instant::now();
+        result
+    }
+
+    async fn reload(&self, job: &Job) -> Result<(), ReloadError> {
         let Some(hook) = &job.run.reload else { return Ok(()) };
         if let ([], Some(how)) = (hook_units(job), &hook.how) {
             return reload::notify(how, job).await;

@@ -2,7 +2,6 @@
 //! names, the containers that mount the files, and the units and processes that have read them.
 
 use std::path::{Path, PathBuf};
-
 use std::time::Duration;
 
 use serde_json::Value;

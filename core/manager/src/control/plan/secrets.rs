@@ -16,6 +16,7 @@ use crate::control::plan::{
     services, swarms, unconfirmed_copies,
 };
 use crate::sources::{database_path, issuing_source_path};
+use crate::wire;
 use crate::wire::error::Failure;
 use crate::wire::runs_once;
 
@@ -324,6 +325,13 @@ fn add_service_revocation(
     }
     if affected_tasks == 0 {
         return;
+    }
+    if let Some(hook) = wire::spec_to_proto(state, &service.spec).reload_hook() {
+        for unit in hook.restarted_units() {
+            let text =
+                format!("unit {unit} stops on {}, until it has the file again", counted(affected_tasks, "machine"));
+            plan.add_check(CheckLevel::Warn, text);
+        }
     }
 
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
