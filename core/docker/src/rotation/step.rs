@@ -199,6 +199,10 @@ impl<'a> Rotation<'a> {
             return Step::Done;
         }
 
+        if is_own_update && entry.update_count < UPDATES_MAX && self.awaits_abandoned_task(service) {
+            return self.retry_update_or_wait(service);
+        }
+
         let other_update = if is_own_update { None } else { deployments::update_in_progress(self.docker, service) };
         // Only the tasks that have yet to start or to be replaced can hold up the update.
         let tasks = self.docker.tasks_of(&service.id);
@@ -208,6 +212,19 @@ impl<'a> Rotation<'a> {
             Some(obstacle) => Step::Wait(obstacle),
             None => Step::WaitForTasks(self.update_progress(service)),
         }
+    }
+
+    /// Whether Docker's update waits for a new task whose node was lost before it could start. Docker replaces that
+    /// task, but continues only after another write.
+    fn awaits_abandoned_task(self, service: &Service) -> bool {
+        let counts = self.docker.task_counts(&service.id);
+        let is_abandoned = |task: &Task| !task.is_wanted() && !task.is_running() && !task.has_ended();
+        service.update_status.state == "updating"
+            && counts.settled >= counts.wanted
+            && self
+                .docker
+                .tasks_of(&service.id)
+                .any(|task| task.created_at.unix_ms >= service.last_update_ms() && is_abandoned(task))
     }
 
     /// Counts the service's tasks that run stably, and finds a reason to show if the update is slow.

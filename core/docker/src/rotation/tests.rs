@@ -131,6 +131,15 @@ fn a_service_has_a_version_once_its_tasks_have_run_with_it() {
 }
 
 #[test]
+fn an_update_that_waits_for_a_task_on_a_lost_node_is_written_again() {
+    let mut tasks = [running(["new"; 2]), vec![task("old", "running")]].concat();
+    let next = |tasks: &[Value]| step(&after_update(Phase::Rolling), moved_by("r1", "updating"), tasks);
+    assert_eq!(next(&tasks), "runs 2 of 2 tasks with this version");
+    tasks.push(task("new", "assigned"));
+    assert_eq!(next(&tasks), "move");
+}
+
+#[test]
 fn a_service_that_has_run_with_the_version_may_fail_for_other_reasons() {
     let mut journal = after_update(Phase::Rolling);
     let tasks = vec![task("new", "failed"); 3];
