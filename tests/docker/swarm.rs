@@ -350,10 +350,6 @@ fn no_deployment_brings_back_a_rotated_or_revoked_value() {
     deploy(&[]).ok();
     swarm.run(&["secret", "rotate", "ext", "--generate", "8", "--yes"]).ok();
     swarm.run(&["service", "rollback", "--detach", "app_web"]).refused(7, &["which was replaced by a rotation"]);
-    swarm.docker(&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"]).ok();
-    until("`why` sees that the rotation is undone", || {
-        swarm.run(&["why", "app_web", "ext"]).out.contains("no rotation is running").then_some(())
-    });
     let new_value = file(dir.path(), "new");
     swarm.run(&["secret", "rotate", "app_db", &new_value, "--erase-old", "--yes"]).ok();
     deploy(&[]).refused(7, &["the deleted version 1"]);
@@ -379,6 +375,12 @@ fn no_deployment_brings_back_a_rotated_or_revoked_value() {
     swarm.run(&["secret", "rm", "app_db"]).ok();
     std::fs::write(&stack, LEAKED).unwrap();
     deploy(&[]).refused(7, &["was revoked and then removed"]);
+
+    // Docker's own client returns to the first version of `ext`.
+    std::fs::write(&stack, LEAKED.replace("replicas: 0", "replicas: 1")).unwrap();
+    swarm.docker(&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"]).ok();
+    let why = || swarm.run(&["why", "app_web", "ext"]).out;
+    until("`why` stops waiting", || why().contains("no rotation is running").then_some(()));
 }
 
 #[test]
