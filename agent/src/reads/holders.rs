@@ -150,8 +150,11 @@ impl HostReaders {
                 })
                 .collect()
         };
-        let oldest = oldest(holders.clone().filter_map(|holder| holder.reader));
-        Self { units: units(true), suspected_units: units(false), oldest }
+        Self {
+            units: units(true),
+            suspected_units: units(false),
+            oldest: oldest(holders.filter_map(|holder| holder.reader)),
+        }
     }
 }
 

@@ -134,7 +134,7 @@ impl HostPrograms {
                 Some(StopCause::Operator | StopCause::Disabled)
                     if UnitState::phase_of(unit).await != Some(Phase::Stopped) =>
                 {
-                    stopped.set(job, unit, None)
+                    stopped.set(job, unit, None);
                 }
                 _ => {}
             }

@@ -270,7 +270,7 @@ fn document(response: &v1::RotateSecretResponse, rotation: &v1::Rotation, delive
     document["rotation_id"] = json!(response.rotation_id);
     document["index"] = json!(response.index);
     document["proven"] = json!(delivery.verified);
-    document["only_delivered"] = json!(Vec::from_iter(delivery.only_delivered.values().flatten()));
+    document["only_delivered"] = json!(delivery.only_delivered.values().flatten().collect::<Vec<_>>());
     document["waiting"] = json!(delivery.waiting);
     document["unreachable"] = json!(delivery.unreachable);
     document
