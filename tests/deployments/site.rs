@@ -317,6 +317,10 @@ impl Site {
             parts.push(self.manager.ask(&[command, &names].concat()).unwrap_or_else(|error| error));
         }
         parts.push(self.manager.ask(&["secret", "ls"]).unwrap_or_else(|error| error));
+        for task in self.swarm().list("tasks").iter().filter(|task| task["DesiredState"] != task["Status"]["State"]) {
+            let fields = ["ID", "CreatedAt", "NodeID", "DesiredState", "Status"];
+            parts.push(fields.map(|field| task[field].to_string()).join(" "));
+        }
         for line in ["rotation ls", "service ps --no-trunc sync", "status"] {
             parts.push(self.ask(line).out);
         }

@@ -11,7 +11,7 @@ use harness::own_engine::{OwnEngine, own_engine_or_skip};
 use harness::process::{CommandOutput, Demo};
 use harness::skip;
 use harness::until::{exit_of, until};
-use serde_json::Value;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use crate::binary;
@@ -379,8 +379,39 @@ fn no_deployment_brings_back_a_rotated_or_revoked_value() {
     // Docker's own client returns to the first version of `ext`.
     std::fs::write(&stack, LEAKED.replace("replicas: 0", "replicas: 1")).unwrap();
     swarm.docker(&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"]).ok();
+    assert!(swarm.run(&["status"]).out.contains("has created app_db again after its revocation"));
     let why = || swarm.run(&["why", "app_web", "ext"]).out;
     until("`why` stops waiting", || why().contains("no rotation is running").then_some(()));
+}
+
+#[test]
+fn a_deployment_restarts_tasks_only_for_a_new_value_and_reports_its_failure() {
+    let Some(swarm) = Swarm::or_skip("a deployment after --erase-old") else { return };
+    let dir = tempfile::tempdir().unwrap();
+    let stack = dir.path().join("app.yml").display().to_string();
+    let web = json!({
+        "image": IMAGE, "secrets": ["key"], "networks": ["host"], "stop_signal": "SIGKILL",
+        "command": ["sh", "-c", "grep -q good /run/secrets/key && exec sleep 100000"],
+        "deploy": { "update_config": { "failure_action": "rollback" } },
+    });
+    let content = json!({
+        "version": "3.8", "services": { "web": web },
+        "secrets": { "key": { "file": "good" } }, "networks": { "host": { "external": true } },
+    });
+    std::fs::write(&stack, content.to_string()).unwrap();
+    let key = file(dir.path(), "good");
+    let deploy = || swarm.run(&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"]);
+    deploy().ok();
+
+    std::fs::write(&key, "good too").unwrap();
+    swarm.run(&["secret", "rotate", "app_key", &key, "--erase-old", "--yes"]).ok();
+    let template = || swarm.docker(&["service", "inspect", "app_web", "--format", "{{json .Spec.TaskTemplate}}"]).ok();
+    let before = template();
+    deploy().ok();
+    assert_eq!(template(), before);
+
+    std::fs::write(&key, "bad").unwrap();
+    deploy().refused(1, &["app_web is down while its only task restarts", "rolled back"]);
 }
 
 #[test]

@@ -44,6 +44,7 @@ done'
 
 # The reload command of every files service. Like a signal, it does not wait for the programs.
 RELOAD_UNITS='#!/bin/sh
+echo "$(date +%s%3N) $(realpath "$WARDROOM_SECRETS_DIR")" >>"${0%/*}/reloads"
 for unit in "${0%/*}"/units/*; do
   if [ "$unit/files" -ef "$WARDROOM_SECRETS_DIR" ]; then echo 1<>"$unit/reloads"; fi
 done

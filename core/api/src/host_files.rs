@@ -142,6 +142,9 @@ impl Reload {
             (units @ [_, ..], ..) => about(units, "restarted"),
             (_, units @ [_, ..], _) => about(units, "reloaded"),
             (.., Some(reload::How::Pidfile(file))) => format!("the process of {} is signalled and watched", file.path),
+            _ if self.restarts() => {
+                "the reload command runs, even for a stopped program, and any reader is watched".to_owned()
+            }
             _ => "the reload command runs, and any reader is watched".to_owned(),
         }
     }

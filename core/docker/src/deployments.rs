@@ -125,6 +125,9 @@ pub(crate) fn rotation_warning(docker: &EngineObjects, service: &Service) -> Opt
     if is_failing(docker, service) {
         return Some(format!("{name} is failing; if it fails with a new version too, the rotation waits for it"));
     }
+    if jobs::may_run_once(service) && !jobs::runs_once(docker, service) {
+        return Some(format!("{name} is restarted like a server; if it is a migration, let it finish first"));
+    }
     describe_long_delay(service).map(|delay| format!("{name} has {delay}"))
 }
 

@@ -34,6 +34,15 @@ pub(crate) fn runs_once(docker: &EngineObjects, service: &Service) -> bool {
         }
 }
 
+/// Whether nothing shows if the running service is a server or a migration.
+pub(crate) fn may_run_once(service: &Service) -> bool {
+    let task = &service.spec.task_template;
+    task.restart_policy.condition == "on-failure"
+        && service.spec.mode.replicas() == Some(1)
+        && task.container_spec.healthcheck.is_none()
+        && service.spec.endpoint_spec.ports.is_empty()
+}
+
 /// Whether the service runs once and has not finished, so that it must not be changed.
 pub(crate) fn is_at_work(docker: &EngineObjects, service: &Service) -> bool {
     let is_recent = |at_ms: i64| docker.now_ms - at_ms < NEXT_TASK_MS;

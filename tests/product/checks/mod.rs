@@ -10,6 +10,7 @@ mod leaks;
 mod leases;
 mod new_values;
 mod obeyed;
+mod paced_hooks;
 mod plans;
 mod records;
 mod refusals;
@@ -164,6 +165,7 @@ pub(crate) fn all() -> Vec<(&'static str, Box<dyn Check>)> {
         ("erased", Box::<erased::Erased>::default()),
         ("kept files", Box::<kept_files::KeptFiles>::default()),
         ("restarts", Box::new(restarts::Restarts)),
+        ("paced hooks", Box::<paced_hooks::PacedHooks>::default()),
         ("survivors", Box::new(survivors::Survivors)),
         ("single copies", Box::<single_copies::SingleCopies>::default()),
         ("plans", Box::new(plans::Plans)),

@@ -1027,6 +1027,9 @@ pub struct Version {
     /// like same_as, if that version differs in what `--trim` removes; 0: as same_as
     #[prost(uint32, tag = "14")]
     pub same_trimmed_as: u32,
+    /// on a Docker Swarm: a stack has created it under the name of a revoked version
+    #[prost(bool, tag = "15")]
+    pub may_be_revoked: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Grant {

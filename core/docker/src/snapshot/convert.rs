@@ -39,7 +39,7 @@ pub(crate) fn objects(docker: &EngineObjects, is_being_run: &dyn Fn(&str) -> boo
     let mut objects: Vec<Object> = vec![convert_cluster(docker).into()];
     objects.extend(docker.audit_records.iter().cloned().map(Object::from));
     objects.extend(docker.nodes.iter().map(|node| convert_node(node, &docker.swarm).into()));
-    objects.extend(secrets.values().map(|secret| convert_secret(secret).into()));
+    objects.extend(secrets.values().map(|secret| convert_secret(docker, secret).into()));
     objects.extend(tasks.iter().flat_map(file_records).map(Object::from));
     for secret in secrets.values() {
         for version in &secret.versions {
@@ -306,13 +306,17 @@ pub(super) fn managers(nodes: &[objects::Node]) -> Vec<Result<ManagerStatus, Man
     managers
 }
 
-fn convert_secret(secret: &VersionedSecret) -> Secret {
+fn convert_secret(docker: &EngineObjects, secret: &VersionedSecret) -> Secret {
     let current_number = secret.current_number();
     let current_spec = secret.current().map(|current| &current.docker.spec);
     let templating: Templating = current_spec.map(|spec| json::read(&spec.templating)).unwrap_or_default();
     let mut labels = secret.versions.last().map(|newest| newest.labels().clone()).unwrap_or_default();
     labels.retain(|label, _| !is_internal_label(label));
 
+    let versions = secret.versions.iter().map(|version| Version {
+        may_be_revoked: version.may_be_revoked(&secret.name, &docker.audit_records),
+        ..convert_version(version, current_number)
+    });
     let creation_times = secret.versions.iter().map(|version| version.docker.created_at.unix_ms);
     let update_times = secret.versions.iter().map(|version| version.docker.updated_at.unix_ms);
     Secret {
@@ -322,7 +326,7 @@ fn convert_secret(secret: &VersionedSecret) -> Secret {
         template_driver: templating.name,
         driver: current_spec.map(|spec| spec.driver.name.clone()).unwrap_or_default(),
         current: current_number,
-        versions: secret.versions.iter().map(|version| convert_version(version, current_number)).collect(),
+        versions: versions.collect(),
         created_at_ms: creation_times.min().unwrap_or(0),
         updated_at_ms: update_times.max().unwrap_or(0),
         ..Secret::default()

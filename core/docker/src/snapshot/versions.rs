@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::audit::Event;
+use wardroom_api::v1::AuditRecord;
 use wardroom_engine::objects::Labels;
 
 use super::EngineObjects;
@@ -56,6 +57,23 @@ impl Version {
 
     pub(crate) fn is_revoked(&self) -> bool {
         self.labels().contains_key(REVOKED_LABEL)
+    }
+
+    /// Whether a stack has created this version after one of the same name was revoked and deleted. The stack's file
+    /// probably still had the revoked value, but nothing is left to compare it with.
+    pub(crate) fn may_be_revoked(&self, secret: &str, records: &[AuditRecord]) -> bool {
+        if !self.labels().contains_key(STACK_LABEL) || self.is_revoked() {
+            return false;
+        }
+        let newest_first = records.iter().rev().filter(|record| record.object == secret);
+        let mut since_last_value =
+            newest_first.take_while(|record| !["secret.create", "secret.rotate"].contains(&record.action.as_str()));
+        since_last_value.any(|record| match record.event() {
+            Some(Event::RevokedOnSwarm { versions, .. }) => {
+                versions.iter().any(|(name, id)| *name == self.docker.spec.name && *id != self.docker.id)
+            }
+            _ => false,
+        })
     }
 
     /// Whether a driver plugin provides the value, so that Docker does not store it.

@@ -76,6 +76,20 @@ pub(super) async fn reuse_warning(
     Ok(changed_back_warning)
 }
 
+/// Returns a warning if a revoked version that Docker still stores has this value.
+pub(super) async fn revoked_value_warning(
+    engine: &Engine,
+    secret: &VersionedSecret,
+    value: &SecretBytes,
+) -> Result<Option<PlanCheck>, Status> {
+    for version in secret.stored_versions().filter(|version| version.is_revoked()) {
+        if has_value(engine, secret, version, value).await? {
+            return Ok(Some(warning(ValueCheck::UsedBefore { version: version.number })));
+        }
+    }
+    Ok(None)
+}
+
 fn warning(check: ValueCheck<'_>) -> PlanCheck {
     PlanCheck { level: CheckLevel::Warn.into(), text: check.to_string() }
 }

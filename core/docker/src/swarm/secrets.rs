@@ -159,6 +159,7 @@ impl Swarm {
 
         change.check_not_blocked()?;
         let value = given_or_generated_value(request.value)?;
+        change.plan.checks.extend(compare_values::revoked_value_warning(&self.engine, &secret, &value).await?);
         let new = NewVersion {
             number: version,
             name: version_name.clone(),
@@ -351,7 +352,9 @@ impl Swarm {
             let path = secret.path_of(version);
             self.engine.edit(&path, |spec| relabel(spec, &request.label_add, &request.label_rm)).await?;
         }
-        self.audit_with_detail("secret.update", &secret.name, "labels").await;
+        if !request.label_add.keys().chain(&request.label_rm).all(|label| label == DEPLOYED_LABEL) {
+            self.audit_with_detail("secret.update", &secret.name, "labels").await;
+        }
         Ok(v1::UpdateSecretResponse { id: secret.id, index: self.refresh_and_get_index().await })
     }
 

@@ -136,6 +136,7 @@ fn version_to_proto(version: &Version, same_as: u32) -> v1::Version {
         id: version.id.as_str().to_owned(),
         same_as,
         same_trimmed_as: 0,
+        may_be_revoked: false,
         ends_at_ms: 0,
         certificate_names: Vec::new(),
         name: version.name.as_str().to_owned(),

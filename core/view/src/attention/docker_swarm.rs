@@ -75,25 +75,29 @@ fn report_outdated_versions(
     }
 }
 
-/// Reports that the name which stack files use is missing after the last rotation, or may have an old value again.
+/// Reports that the name which stack files use is missing, or may have an old or revoked value again.
 fn report_base_name(view: &ClusterView, secret: &Secret, findings: &mut Findings) {
-    let Some(rotation) = view.rotation_of_secret(&secret.id).filter(|last| last.phase() == RotationPhase::Done) else {
-        return;
-    };
     let name = &secret.name;
-    let (what, why) =
-        match secret.versions.iter().find(|version| version.name == *name && secrets::is_stored_by_docker(version)) {
-            None if rotation.erases_old && !rotation.message.is_empty() => {
-                (format!("Docker has no secret named {name}"), "deployments that use this name fail")
-            }
-            Some(base) if base.number > rotation.to && base.number == secret.current => (
-                format!("{name} was created again after its rotation"),
-                "an outdated stack file restores the old value",
-            ),
-            _ => return,
-        };
+    let rotation = view.rotation_of_secret(&secret.id).filter(|last| last.phase() == RotationPhase::Done);
+    let base = secret.versions.iter().find(|version| version.name == *name && secrets::is_stored_by_docker(version));
+    let (severity, what, why) = match (base, rotation) {
+        (Some(base), _) if base.may_be_revoked && base.number == secret.current => (
+            Severity::Failure,
+            format!("a deployment has created {name} again after its revocation"),
+            "an outdated stack file restores the revoked value",
+        ),
+        (None, Some(rotation)) if rotation.erases_old && !rotation.message.is_empty() => {
+            (Severity::Warning, format!("Docker has no secret named {name}"), "deployments that use this name fail")
+        }
+        (Some(base), Some(rotation)) if base.number > rotation.to && base.number == secret.current => (
+            Severity::Warning,
+            format!("{name} was created again after its rotation"),
+            "an outdated stack file restores the old value",
+        ),
+        _ => return,
+    };
     findings
-        .add(Severity::Warning, Check::EarlierValue.finding_name(name), what, About::Secret(secret.id.clone()))
+        .add(severity, Check::EarlierValue.finding_name(name), what, About::Secret(secret.id.clone()))
         .why(why)
         .command(format!("wardroom secret rotate --erase-old {name}"));
 }

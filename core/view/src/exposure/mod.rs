@@ -11,6 +11,8 @@ mod steps;
 #[cfg(test)]
 mod tests;
 
+use std::collections::BTreeSet;
+
 use wardroom_api::ClusterView;
 use wardroom_api::audit::{Event, FORCE_NEW_CLUSTER_ACTION, Versions};
 use wardroom_api::v1::{AuditRecord, Credential, Kind, Secret, SuspectMachine, Version, VersionState};
@@ -88,6 +90,9 @@ impl Exposure {
             capabilities: Capabilities::of(view),
             ..Self::default()
         };
+
+        // Docker may store a version under two names.
+        exposure.versions.dedup();
 
         // Find out who had the value.
         let secret_records = records_during_lifetime(leaked, exposure.created_at_ms, records);
@@ -195,12 +200,15 @@ impl Exposure {
         if !self.capabilities.keeps_access_history {
             let rotations =
                 view.rotations.owned_by(&secret.id).filter(|rotation| self.versions.contains(&rotation.from));
-            let services: Vec<&str> = rotations
+            let services: BTreeSet<&str> = rotations
                 .flat_map(|rotation| &rotation.services)
                 .map(|service| service.service_name.as_str())
                 .collect();
             if !services.is_empty() {
-                sentences.push(format!("These services had the value when it was rotated: {}.", services.join(", ")));
+                sentences.push(format!(
+                    "These services had the value when it was rotated: {}.",
+                    Vec::from_iter(services).join(", ")
+                ));
             }
         }
 

@@ -4,7 +4,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, RotationPhase, TaskState, VersionState};
 
 use super::{CheckedGrant, Link, Step, StepResult, Why, swarm, task};
-use crate::{grants, members};
+use crate::{Backend, Capabilities, grants, members};
 
 /// Checks each of the service's grants of the secret, and the tasks that should get its file. If `task_id` is given,
 /// only that task is checked.
@@ -103,7 +103,12 @@ fn check_version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, ser
 
     let selection = if grant.pinned == 0 { "uses the current version" } else { "is pinned" };
     let link = if version.has_value() {
-        let text = format!("the grant {selection}: v{number}{}", rotation_note(view, secret));
+        // A service of a Docker Swarm names one version, whichever is current.
+        let subject = match Capabilities::of(view).backend {
+            Backend::Wardroom => format!("the grant {selection}"),
+            Backend::DockerSwarm => "the current version".to_owned(),
+        };
+        let text = format!("{subject}: v{number}{}", rotation_note(view, secret));
         Link::passed(Step::Version, text).with_short_text(format!("v{number}"))
     } else {
         let state = if version.state() == VersionState::Revoked { "revoked" } else { "destroyed" };

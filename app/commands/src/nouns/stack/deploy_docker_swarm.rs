@@ -3,6 +3,7 @@
 //! Docker's client supports every key of a compose file, but it can't change a secret. We therefore pass it a second
 //! compose file, which replaces the name of each changed secret with the name of a new version.
 
+use std::collections::BTreeMap;
 use std::fs::File;
 use std::io::{self, Read, Seek, Write};
 use std::os::fd::AsRawFd;
@@ -20,13 +21,17 @@ use wardroom_view::format::service_name;
 
 use super::StepAction;
 use super::steps::external_networks;
+use super::swarm_versions::Choices;
 use super::{StepRow, belongs_to_stack, check_name, files, grant_rows, labels, swarm_versions};
+use crate::follow::change::Watch;
+use crate::follow::service::ServiceChange;
 use crate::input::Input;
 use crate::nouns::stack::StackDeploy;
 use crate::output::Ask;
 use crate::output::Output;
 use crate::output::Plan;
 use crate::session::Session;
+use crate::{batch, follow};
 
 /// The first version of Docker's client that can wait for a stack.
 const FIRST_CLIENT_WITH_DETACH: u32 = 26;
@@ -50,7 +55,8 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
 
     let engine = session.target.engine()?;
     check_networks(&stack, &engine).await?;
-    let (versions, mut steps) = swarm_versions::choose(&stack, &values, session).await?;
+    let Choices { versions, mut steps, outages, caught_up, rotated_services } =
+        swarm_versions::choose(&stack, &values, session).await?;
     // Docker's client reads the values from the files itself, so we don't keep them in memory.
     drop(values);
     session.output.flush()?;
@@ -67,6 +73,10 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
         if !session.approve_plan(Ask::Never, plan).await? {
             return Ok(());
         }
+    }
+
+    for outage in &outages {
+        session.output.warn(outage);
     }
 
     // A second compose file overrides the names of secrets with those of the chosen versions.
@@ -90,8 +100,14 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
             .hint("see the output above; completed steps are kept, and the next deployment continues from there"));
     }
 
+    for (name, version) in caught_up {
+        super::deploy::record_deployed_version(&name, version, session).await?;
+    }
     wardroom_docker::record(&engine, "stack.deploy", &deploy.name, "").await;
     super::report_deployed(&deploy.name, &session.output);
+    if session.waits(deploy.detach == Some(true)) {
+        wait_for_services(rotated_services, session).await?;
+    }
     if session.output.is_json() {
         return session.output.json(&super::listing(&deploy.name, &steps).document);
     }
@@ -103,6 +119,21 @@ pub async fn run(deploy: &StackDeploy, host: &EngineHost, session: &mut Session)
         session.output.info(&text);
     }
     Ok(())
+}
+
+/// Waits for the services that get a new value. Docker's own wait would also include the jobs, and may never end.
+async fn wait_for_services(
+    services: BTreeMap<String, Option<v1::UpdateStatus>>,
+    session: &mut Session,
+) -> Result<(), Report> {
+    let (index, _) = session.list::<v1::Service>(v1::ListRequest::default()).await?;
+    let (mut watch, mut errors) = (Watch::default(), Vec::new());
+    for (service_id, before) in services {
+        let change = ServiceChange { service_id, index, before };
+        let outcome = follow::service::wait(&change, &mut watch, follow::Verbosity::Normal, session).await;
+        batch::collect_error(&mut errors, outcome)?;
+    }
+    batch::combine_errors(errors)
 }
 
 /// Completes `steps` with a row for each secret that a service gains or loses, and a final row for running Docker's

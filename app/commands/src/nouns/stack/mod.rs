@@ -12,6 +12,7 @@ mod images;
 pub mod list;
 pub mod remove;
 mod steps;
+mod swarm_restarts;
 mod swarm_versions;
 mod wait;
 
@@ -114,8 +115,8 @@ pub struct StackDeploy {
     /// Send your registry credentials to the workers
     #[arg(long)]
     pub with_registry_auth: bool,
-    /// Accepted for Docker compatibility; workers resolve a tag if the image is missing
-    #[arg(long, value_name = "WHEN", value_parser = ["always", "changed", "never"], hide = true)]
+    /// When a Docker Swarm asks the registry for the digest of an image; a wardroom cluster ignores this
+    #[arg(long, value_name = "WHEN", value_parser = ["always", "changed", "never"])]
     pub resolve_image: Option<String>,
     /// Name of the stack, used as a prefix for its service and secret names
     #[arg(value_name = "STACK")]

@@ -3,10 +3,10 @@
 //! On a Docker Swarm, each version is a separate Docker secret with its own name. Docker's client only knows the name
 //! in the compose file, so on its own it would switch the services back to the first version.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::CONFIG;
-use wardroom_api::v1::{self, VersionState};
+use wardroom_api::v1::{self, Kind, VersionState};
 use wardroom_docker::{display_name, version_labels};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::{Stack, StackSecret, Version};
@@ -15,11 +15,25 @@ use super::StepAction;
 use super::StepRow;
 use super::compare::{self, Comparison, noun, subject};
 use super::steps::is_used;
+use super::swarm_restarts;
 use crate::session::Session;
 
 /// For each secret or config in the compose files that needs it, the version that Docker's client must use instead of
 /// the one named there. The key is the section and the entry, such as `("secrets", "db")`.
 pub type Versions = BTreeMap<(&'static str, String), Version>;
+
+/// What the deployment does with all secrets and configs of the compose files.
+#[derive(Default)]
+pub struct Choices {
+    pub versions: Versions,
+    /// A row of the plan for each choice.
+    pub steps: Vec<StepRow>,
+    pub outages: BTreeSet<String>,
+    /// The secrets whose files have caught up with a rotation, each with the number of that version.
+    pub caught_up: Vec<(String, u32)>,
+    /// The running services that get a new value, by id, each with its update status from before the deployment.
+    pub rotated_services: BTreeMap<String, Option<v1::UpdateStatus>>,
+}
 
 /// What the deployment does with one secret or config of the compose files.
 struct Choice {
@@ -30,38 +44,67 @@ struct Choice {
     version: Option<Version>,
 }
 
-/// Chooses the version to deploy for each of the stack's secrets and configs. Also returns a row for the plan that
-/// describes each choice.
-pub async fn choose(
-    stack: &Stack,
-    values: &[Option<v1::Value>],
-    session: &mut Session,
-) -> Result<(Versions, Vec<StepRow>), Report> {
+impl Choice {
+    fn docker_name<'a>(&'a self, definition: &'a StackSecret) -> &'a str {
+        self.version.as_ref().map_or(display_name(&definition.name), |version| &version.name)
+    }
+}
+
+/// Chooses the version to deploy for each of the stack's secrets and configs.
+pub async fn choose(stack: &Stack, values: &[Option<v1::Value>], session: &mut Session) -> Result<Choices, Report> {
     let existing_secrets = session.secrets().await?;
-    let mut versions = Versions::new();
-    let mut steps = Vec::new();
+    let view = session.view(&[Kind::Service, Kind::Task]).await?;
+    let mut choices = Choices::default();
     let mut new_names = Vec::new();
     for (definition, value) in stack.secrets.iter().zip(values) {
         let is_used = is_used(stack, &definition.name);
         let existing = existing_secrets.iter().find(|secret| secret.name == definition.name);
-        let choice = match (value, existing) {
+        let mut choice = match (value, existing) {
             // A secret without a value is external.
             (None, _) if !is_used => continue,
             (None, _) => choose_external(definition, stack, &existing_secrets, &mut |text| session.output.note(text))?,
-            (Some(value), Some(secret)) => choose_by_value(secret, value, is_used, session).await?,
+            (Some(value), Some(secret)) => {
+                let comparison = compare::compare(secret, Some(value), is_used, session).await?;
+                // Docker's client records the deployed version by replacing its labels, but only under one of its names.
+                let names = secret.versions.iter().filter(|version| version.number == secret.current).count();
+                if matches!(comparison, Comparison::Current) && names > 1 {
+                    choices.caught_up.push((secret.name.clone(), secret.current));
+                }
+                choose_by_value(secret, comparison)
+            }
             (Some(_), None) => {
                 new_names.push(definition.name.as_str());
                 Choice { action: StepAction::Create, detail: String::new(), version: None }
             }
         };
-        steps.push(StepRow { action: choice.action, subject: subject(&definition.name), detail: choice.detail });
+        if let Some((secret, _)) = find_secret_or_version(&existing_secrets, &definition.name) {
+            let users = swarm_restarts::users(&view, stack, secret);
+            if let Some(name) = swarm_restarts::name_in_use(secret, choice.docker_name(definition), &users) {
+                choice.version = Some(Version { name: name.to_owned(), labels: None });
+            }
+            let name = choice.docker_name(definition).to_owned();
+            for user in users.iter().filter(|user| !user.has(&name)) {
+                if let Some(outage) = user.outage_warning(stack) {
+                    choice.detail = format!("{}; {outage}", choice.detail);
+                    choices.outages.insert(outage);
+                }
+                if matches!(choice.action, StepAction::Rotate) {
+                    choices.rotated_services.insert(user.service.id.clone(), user.service.update_status.clone());
+                }
+            }
+        }
+        choices.steps.push(StepRow {
+            action: choice.action,
+            subject: subject(&definition.name),
+            detail: choice.detail,
+        });
         if let Some(version) = choice.version {
             let section = if definition.name.starts_with(CONFIG) { "configs" } else { "secrets" };
-            versions.insert((section, definition.key.clone()), version);
+            choices.versions.insert((section, definition.key.clone()), version);
         }
     }
     compare::check_recreated_secrets(&new_names, &compare::owner_label(stack), session).await?;
-    Ok((versions, steps))
+    Ok(choices)
 }
 
 /// Chooses the version to deploy for an external secret, which is one that the stack uses but doesn't define.
@@ -119,7 +162,7 @@ fn choose_external(
     let is_named_in_file = version.name == name;
     Ok(Choice {
         action: StepAction::Keep,
-        detail: format!("version {} ({})", version.number, version.name),
+        detail: format!("version {}", version.number),
         version: (!is_named_in_file).then(|| Version { name: version.name.clone(), labels: None }),
     })
 }
@@ -151,20 +194,15 @@ fn uses_current_version(stack: &Stack, secret: &v1::Secret, current: &v1::Versio
     })
 }
 
-/// Chooses which version of an existing secret to deploy: a new one if `value`, from the stack's files, has changed,
-/// and otherwise the current one. `is_used` says whether a service of the stack uses the secret.
-async fn choose_by_value(
-    secret: &v1::Secret,
-    value: &v1::Value,
-    is_used: bool,
-    session: &mut Session,
-) -> Result<Choice, Report> {
+/// Chooses which version of an existing secret to deploy: a new one if the stack's file has changed, and otherwise
+/// the current one.
+fn choose_by_value(secret: &v1::Secret, comparison: Comparison) -> Choice {
     let secret_name = display_name(&secret.name);
     let current_name = match secret.current_version() {
         Some(current) => current.name.as_str(),
         None => secret_name,
     };
-    Ok(match compare::compare(secret, Some(value), is_used, session).await? {
+    match comparison {
         Comparison::Current => Choice {
             action: StepAction::Keep,
             detail: "the value has not changed".to_owned(),
@@ -177,12 +215,10 @@ async fn choose_by_value(
             version: Some(Version { name: current_name.to_owned(), labels: None }),
         },
         Comparison::Changed(next) => {
-            let mut details = vec![format!("becomes {}", next.version_name)];
-            details.extend(next.plan.iter().flat_map(v1::Plan::outages));
             let version = labelled_version(secret_name, &next.version_name, next.version);
-            Choice { action: StepAction::Rotate, detail: details.join("; "), version }
+            Choice { action: StepAction::Rotate, detail: format!("becomes {}", next.version_name), version }
         }
-    })
+    }
 }
 
 /// Returns the name (such as `db_v2`) and labels of the Docker secret that holds version `number` of a secret. Returns

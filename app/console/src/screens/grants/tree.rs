@@ -80,7 +80,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     let (root, root_heading) = if has_root { (root_label(secret), "SECRET") } else { (Text::default(), "") };
     let trunk_width = trunk_x(&root) + CONNECTOR_WIDTH;
     let trunk_heading = format!("{root_heading:<trunk_width$}");
-    let file_heading = files_heading(readers.iter().map(|reader| reader.grant));
+    let file_heading = files_heading(readers.iter().map(|reader| (reader.service, reader.grant)));
     let widths = Widths::new(model, &readers_by_file, file_heading, area.width.into());
     let details_fit = detailed_height <= height && trunk_width + widths.total() <= usize::from(area.width);
 

@@ -120,7 +120,7 @@ pub fn find_readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
 }
 
 fn files_heading(readers: &[Reader<'_>]) -> &'static str {
-    service::files_heading(readers.iter().map(|reader| reader.grant))
+    service::files_heading(readers.iter().map(|reader| (reader.service, reader.grant)))
 }
 
 /// Builds the table of a secret's readers. It has a row for each task, unless there are too many files for that.

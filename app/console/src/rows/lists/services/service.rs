@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use wardroom_api::Labeled;
-use wardroom_api::v1::{Grant, OnChange, RotationProgress, Service, Task};
+use wardroom_api::v1::{Executor, Grant, OnChange, Reload, RotationProgress, Service, Task};
 use wardroom_view::copies::swarm;
 use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
@@ -118,8 +118,13 @@ pub fn tasks_table<'a>(model: &'a Model, service_id: &'a str, width: u16) -> Tab
 
 /// Returns the title of the column with the grants' file names. It names the default directory, unless a grant has an
 /// absolute path.
-pub fn files_heading<'a>(mut grants: impl Iterator<Item = &'a Grant>) -> &'static str {
-    if grants.any(|grant| grant.target.starts_with('/')) { "FILE" } else { "IN /run/secrets" }
+pub fn files_heading<'a>(mut grants: impl Iterator<Item = (&'a Service, &'a Grant)>) -> &'static str {
+    let is_on_host = |service: &Service| service.spec.as_ref().is_some_and(|spec| spec.executor() == Executor::Files);
+    if grants.any(|(service, grant)| is_on_host(service) || grant.target.starts_with('/')) {
+        "FILE"
+    } else {
+        "IN /run/secrets"
+    }
 }
 
 pub fn status_text(status: &ServiceStatus) -> Text {
@@ -441,10 +446,10 @@ fn find_grant<'a>(model: &'a Model, key: &str) -> Option<(&'a Service, &'a Grant
 
 pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
     let service = model.cluster.services.get(service_id);
-    let grants = service.map(grants_of).unwrap_or_default();
+    let grants = service.into_iter().flat_map(|service| grants_of(service).iter().map(move |grant| (service, grant)));
     let (columns, cells) = Columns::<(&Service, &Grant)>::new()
         .with(Column::new("SECRET"), |(_, grant)| strong(&grant.secret_name))
-        .with(Column::new(files_heading(grants.iter())), |(_, grant)| plain(&grant.target))
+        .with(Column::new(files_heading(grants)), |(_, grant)| plain(&grant.target))
         .with(Column::new("IN MEMORY"), |(service, grant)| in_memory_cell(model, service, grant))
         .with(Column::new("ROTATION").optional(1), |(service, grant)| plain(rotation_effect(service, grant)))
         .with(Column::new("MODE").optional(2), |(_, grant)| dim(readers::permissions(grant)))
@@ -471,6 +476,10 @@ pub fn rotation_effect(service: &Service, grant: &Grant) -> String {
     }
     if swarm::is_sync_service(service) {
         return "Docker replaces tasks".to_owned();
+    }
+    if let Some(spec) = service.spec.as_ref().filter(|spec| spec.executor() == Executor::Files && !spec.one_off) {
+        let effect = |hook: &Reload| if hook.restarts() { "restarts" } else { "reloads" };
+        return spec.reload_hook().map_or("no restart", effect).to_owned();
     }
     match grant.on_change() {
         OnChange::Unspecified | OnChange::Auto => "restarts if not re-read".to_owned(),
