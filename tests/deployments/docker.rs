@@ -143,6 +143,10 @@ impl Service {
         self.running().all(|task| task["NodeID"] == node)
     }
 
+    pub(crate) fn is_pending_on(&self, node: &str) -> bool {
+        self.tasks.iter().any(|task| task["NodeID"] == node && task["Status"]["State"] == "pending")
+    }
+
     pub(crate) fn runs_on(&self, node: &str) -> bool {
         self.tasks.iter().any(|task| task["NodeID"] == node)
     }

@@ -394,6 +394,27 @@ impl<'a> Team<'a> {
                 CHECKED.into_iter().find(exists).map_or(Ok(()), |name| Err(format!("{name} is not drained")))
             })?;
         }
+        if availability == "pause" && self.has_stranded_update(&worker)? {
+            return self.set_availability("active");
+        }
         self.await_rest()
+    }
+
+    /// If a node is paused in the middle of any update of a global service, Docker still stops the task there, and
+    /// cannot start its replacement. wardroom must then say what to do.
+    fn has_stranded_update(&self, worker: &str) -> Verdict<bool> {
+        eventually(|| {
+            let Some(proxy) = self.swarm.service("shop_proxy") else { return Ok(false) };
+            if proxy.state() != "updating" && !proxy.is_pending_on(worker) {
+                return Ok(false);
+            }
+            let report = self.site.ask("rotation ls").out + &self.site.ask("status").out;
+            let is_reported = report.contains("shop_proxy has a task on the paused node");
+            if proxy.is_pending_on(worker) && is_reported {
+                Ok(true)
+            } else {
+                Err(format!("shop_proxy is stuck: {report}"))
+            }
+        })
     }
 }

@@ -2,4 +2,5 @@
 
 mod api;
 mod swarm;
+mod swarm_stacks;
 mod swarm_sync;

@@ -410,3 +410,29 @@ fn a_restored_cluster_syncs_its_template_once_the_old_one_is_gone() {
     site.line("swarm update --old-cluster-gone").ok();
     site.await_held(&["pg://one@db"]);
 }
+
+#[test]
+fn a_take_over_keeps_a_value_that_has_changed_since_its_import() {
+    let Some(site) = Site::or_skip("a take-over after an old import") else { return };
+    site.swarm.run(&split_args("secret create db --generate 20")).ok();
+    site.swarm.service("web", "1", IDLE);
+    let run = |line: &str| {
+        CommandOutput::from(
+            site.daemon.command(&split_args(line)).env("XDG_CONFIG_HOME", site.dir.path()).output().unwrap(),
+        )
+        .ok()
+    };
+    run(&format!("context create swarm --host {}", site.swarm.host()));
+    let import = || run("context import swarm --read-values --image wardroom-test");
+    import();
+    site.swarm.run(&split_args("secret rotate db --generate 20 --erase-old --yes")).ok();
+    let held = site.swarm.held();
+
+    site.line(&format!("{CREATE} --name sync --secret db --take-over"))
+        .refused(1, &["is not the one that was imported"]);
+    assert!(import().contains("update"));
+    site.await_sync("");
+    assert!(import().contains("leave"));
+    assert_eq!(site.swarm.held(), held);
+    assert_eq!(site.line("run --env DB=db -- printenv DB").ok().trim(), held[0]);
+}

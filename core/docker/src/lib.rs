@@ -25,6 +25,7 @@ pub mod api;
 mod audit_log;
 mod deployments;
 pub mod earlier_values;
+pub mod imports;
 mod jobs;
 mod lost_copies;
 mod names;
@@ -42,6 +43,7 @@ mod swarm;
 pub mod sync;
 #[cfg(test)]
 mod tests;
+mod tombstones;
 
 pub use audit_log::record;
 pub use names::{CONFIG_PREFIX, display_name, is_internal_label, version_labels};

@@ -63,6 +63,12 @@ pub(crate) const REVOKED_LABEL: &str = "com.wardroom.revoked";
 /// The label that marks a placeholder for a secret which Docker has deleted, but which running containers still have.
 /// See `snapshot::held_secrets`.
 pub(crate) const REMOVED_LABEL: &str = "com.wardroom.removed";
+/// On a tombstone: the id, the name and the creation time of the revoked version that it stands for.
+pub(crate) const TOMBSTONE_LABEL: &str = "com.wardroom.tombstone";
+
+pub(crate) fn tombstone_name(version_id: &str) -> String {
+    format!("revoked-{version_id}")
+}
 
 /// Derives an id that looks like Docker's by hashing a name. The same name always gives the same id, so a secret keeps
 /// its id while the Docker objects that hold its versions come and go.

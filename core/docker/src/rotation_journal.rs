@@ -58,6 +58,9 @@ pub(crate) struct RotatedService {
     /// Whether all tasks of the service have run with the new version for as long as its `--update-monitor` requires.
     #[serde(default)]
     pub(crate) has_settled: bool,
+    /// Lets a resumed rotation read the new value back, even if the service is gone.
+    #[serde(default)]
+    pub(crate) image: String,
 }
 
 impl RotatedService {
@@ -69,6 +72,7 @@ impl RotatedService {
             update_count: 0,
             was_failing: false,
             has_settled: false,
+            image: service.spec.task_template.container_spec.image.clone(),
         }
     }
 }

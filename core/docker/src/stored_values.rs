@@ -47,7 +47,7 @@ pub(crate) async fn has_value(
         return Ok(version.docker.spec.config_data == *data);
     }
 
-    let path = format!("secrets/{}", version.docker.id);
+    let path = secret.path_of(version);
     let edit = engine.edit(&path, |spec| {
         spec["Data"] = json!(*data);
         true // Always send the update.

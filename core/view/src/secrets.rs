@@ -256,7 +256,7 @@ fn has_stored_value(view: &ClusterView, version: &Version) -> bool {
     if is_usable || has_data_key {
         return true;
     }
-    // A Docker Swarm reports no data keys, and keeps storing a version after it is revoked.
+    // A Docker Swarm reports no data keys, and may keep storing a version after it is revoked.
     !Capabilities::of(view).destroys_revoked_values && is_stored_by_docker(version)
 }
 

@@ -97,12 +97,13 @@ impl DeliveryStatus {
         match &self.swarm_services {
             None if self.sync_tasks > 0 => clauses.push("the Docker Swarm does not store it yet".to_owned()),
             None => {}
-            Some(services) if services.is_empty() => {
+            Some(services) if services.values().all(|tasks| *tasks == 0) => {
                 clauses.push("the Docker Swarm stores it, and none of its services uses it".to_owned());
             }
             Some(services) => {
                 let tasks = enum_names::count(services.values().sum::<u32>() as usize, "task");
-                let names = copies::abbreviated_list(&services.keys().cloned().collect::<Vec<_>>());
+                let running = services.iter().filter(|(_, tasks)| **tasks > 0).map(|(name, _)| name.clone());
+                let names = copies::abbreviated_list(&running.collect::<Vec<_>>());
                 clauses.push(format!("the Docker Swarm runs {names} with it, in {tasks} (as reported by Docker)"));
             }
         }

@@ -7,10 +7,11 @@
 use std::time::Duration;
 
 use wardroom_api::audit::{DOCKER_SWARM, Event};
-use wardroom_api::v1::{AuditFilter, AuditRecord, FileRecord, FileRecordState, VersionState};
+use wardroom_api::v1::{AuditFilter, AuditRecord, FileRecord, FileRecordState, Version, VersionState};
 use wardroom_api::{ClusterView, VersionScope};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, ErasureStatus, swarm};
+use wardroom_view::secrets::is_stored_by_docker;
 use wardroom_view::{Backend, Capabilities, credentials, format};
 
 use super::keys::{self, KeyProgress};
@@ -185,6 +186,13 @@ impl<'a> Revocation<'a> {
                 Ok(_) => ", except those that were written off",
                 Err(_) => ", except any that were written off",
             };
+            let versions = inputs.view.secrets.get(self.secret_id).map(|secret| &secret.versions[..]);
+            let is_stored = |version: &Version| {
+                self.version.number().is_none_or(|number| number == version.number) && is_stored_by_docker(version)
+            };
+            if versions.is_some_and(|versions| !versions.iter().any(is_stored)) {
+                return format!("{reference}: revoked and deleted from Docker's store, no container has it{exception}");
+            }
             return format!(
                 "{reference}: revoked, no container has it{exception}; Docker stores the value until you run \
                  `{command} {}`",
@@ -299,8 +307,7 @@ impl<'a> Revocation<'a> {
 /// Whether the managers have yet to destroy the value of any version in this scope.
 ///
 /// Two cases don't count. A value that is only kept so that the secret's retire hook can use it is reported together
-/// with its credential instead. And a Docker Swarm never destroys a value on revocation, so there is nothing to wait
-/// for.
+/// with its credential instead. And on a Docker Swarm, the revocation has already deleted what it can.
 fn awaits_destruction(view: &ClusterView, secret_id: &str, version: VersionScope) -> bool {
     let Some(secret) = view.secrets.get(secret_id) else { return false };
     if !Capabilities::of(view).destroys_revoked_values {

@@ -3,6 +3,8 @@
 //!
 //! The new version itself is never deleted, so an interruption loses no value.
 
+use std::collections::BTreeSet;
+
 use tokio::time::Instant;
 use wardroom_engine::{Engine, EngineError};
 use wardroom_keys::SecretBytes;
@@ -96,7 +98,8 @@ pub(super) async fn advance(
         None => {
             journal.failure_reason = format!(
                 "{base_name} was not created again, because the value could not be read back; before the next \
-                 deployment, rotate once more with --erase-old"
+                 deployment, write `name: {}` in the stack file, or rotate once more with --erase-old",
+                new.docker.spec.name
             );
         }
     }
@@ -139,14 +142,16 @@ async fn release_from_services(
     Ok(None)
 }
 
-/// Gets the value of a resumed rotation from Docker. It uses only the images of services that have the value anyway.
+/// Gets the value of a resumed rotation from Docker. It uses only the images of services that get the value anyway.
 async fn read_back(engine: &Engine, rotation: Rotation<'_>, new: &Version) -> Option<SecretBytes> {
     if rotation.secret.is_config() {
         return stored_values::decode_config(new).ok().map(SecretBytes::new);
     }
     let wanted = [(new.docker.id.clone(), new.docker.spec.name.clone())];
-    for service in rotation.docker.services.iter().filter(|service| service.spec.has_version(rotation.new_id)) {
-        let image = &service.spec.task_template.container_spec.image;
+    let users = rotation.docker.services.iter().filter(|service| service.spec.has_version(rotation.new_id));
+    let mut images: BTreeSet<&String> = users.map(|service| &service.spec.task_template.container_spec.image).collect();
+    images.extend(rotation.journal.services.iter().map(|service| &service.image).filter(|image| !image.is_empty()));
+    for image in images {
         if let Some(value) = read_values::read(engine, image, &wanted).await.unwrap_or_default().pop()
             && stored_values::has_value(engine, rotation.secret, new, &value).await.ok()?
         {

@@ -344,7 +344,8 @@ fn convert_version(version: &versions::Version, current_number: u32) -> Version 
     } else {
         VersionState::Superseded
     };
-    let created_at_ms = version.docker.created_at.unix_ms;
+    // Clients take a version without this time as deleted from Docker.
+    let created_at_ms = if version.is_tombstone() { 0 } else { version.docker.created_at.unix_ms };
     Version {
         id: version.docker.id.clone(),
         number: version.number,

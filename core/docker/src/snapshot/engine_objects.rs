@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::v1::AuditRecord;
 
 use super::versions::{VersionedSecret, group};
+use crate::imports::Imports;
 use crate::lost_copies::LostCopy;
 use crate::names::CONFIG_PREFIX;
 use crate::objects::{Node, Secret, Service, Swarm, Task};
@@ -27,6 +28,7 @@ pub(crate) struct EngineObjects {
     pub(crate) audit_records: Vec<AuditRecord>,
     pub(crate) lost_copies: Vec<LostCopy>,
     pub(crate) revoked_names: BTreeMap<String, OwnerLabel>,
+    pub(crate) imports: Imports,
     /// The current time on the Docker Engine's machine, in Unix milliseconds. It may differ from this machine's clock.
     pub(crate) now_ms: i64,
 }

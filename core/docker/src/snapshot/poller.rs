@@ -20,7 +20,7 @@ use wardroom_engine::{Engine, EngineError, filters_query, json};
 
 use super::{EngineObjects, SwarmSnapshot, convert, held_secrets, versions};
 use crate::objects::Secret;
-use crate::{active_rotations, audit_log, lost_copies, revoked_names};
+use crate::{active_rotations, audit_log, imports, lost_copies, revoked_names};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 /// The delay before the next request, after a request to the engine has failed.
@@ -135,8 +135,10 @@ impl Poller {
             audit_records: audit_records.unwrap_or_default(),
             lost_copies: lost_copies.unwrap_or_default(),
             revoked_names: revoked_names.unwrap_or_default(),
+            imports: lost_copy_configs.iter().flat_map(|config| imports::from_labels(&config.spec.labels)).collect(),
             now_ms: engine.now_ms(),
         };
+        versions::resolve_tombstones(&mut docker);
         versions::restore_revocations(&mut docker);
         let removed_secrets = held_secrets::deleted_secret_placeholders(&docker);
         docker.secrets.extend(removed_secrets);

@@ -11,8 +11,8 @@ use wardroom_engine::objects::Labels;
 
 use super::EngineObjects;
 use crate::names::{
-    CONFIG_PREFIX, REVOKED_LABEL, SECRET_LABEL, STACK_LABEL, VERSION_LABEL, VersionName, collection, display_name,
-    id_from_name, is_internal_label,
+    CONFIG_PREFIX, REVOKED_LABEL, SECRET_LABEL, STACK_LABEL, TOMBSTONE_LABEL, VERSION_LABEL, VersionName, collection,
+    display_name, id_from_name, is_internal_label, tombstone_name,
 };
 use crate::objects::{Secret, ServiceSpec};
 use crate::owner::{OWNER_LABEL, Owner, OwnerLabel};
@@ -57,6 +57,11 @@ impl Version {
 
     pub(crate) fn is_revoked(&self) -> bool {
         self.labels().contains_key(REVOKED_LABEL)
+    }
+
+    /// Whether Docker has only the labels of this revoked version.
+    pub(crate) fn is_tombstone(&self) -> bool {
+        self.labels().contains_key(TOMBSTONE_LABEL)
     }
 
     /// Whether a stack has created this version after one of the same name was revoked and deleted. The stack's file
@@ -188,7 +193,8 @@ impl VersionedSecret {
 
     /// Returns the path of a version in Docker's API, such as `secrets/ID`.
     pub(crate) fn path_of(&self, version: &Version) -> String {
-        format!("{}/{}", collection(&self.name), version.docker.id)
+        let id = &version.docker.id;
+        format!("{}/{}", collection(&self.name), if version.is_tombstone() { tombstone_name(id) } else { id.clone() })
     }
 
     /// Returns the service of a wardroom cluster that copies this secret into the Swarm and keeps it up to date.
@@ -231,6 +237,19 @@ pub(crate) fn restore_revocations(docker: &mut EngineObjects) {
             version.spec.labels.insert(REVOKED_LABEL.to_owned(), String::new());
         }
     }
+}
+
+/// Gives each tombstone the identity of its version, by which tasks and journals refer to it. Leaves it out if Docker
+/// still has that version. This changes only the in-memory copy.
+pub(crate) fn resolve_tombstones(docker: &mut EngineObjects) {
+    let stored_ids: BTreeSet<String> = docker.secrets.iter().map(|secret| secret.id.clone()).collect();
+    docker.secrets.retain_mut(|secret| {
+        let identity = secret.spec.labels.get(TOMBSTONE_LABEL).map_or("", String::as_str);
+        let [id, name, created_ms] = identity.split(' ').collect::<Vec<_>>()[..] else { return true };
+        (secret.id, secret.spec.name) = (id.to_owned(), name.to_owned());
+        secret.created_at.unix_ms = created_ms.parse().unwrap_or_default();
+        !stored_ids.contains(id)
+    });
 }
 
 /// Splits `db_v2` into `db` and 2. Returns `None` for a name without such a suffix.

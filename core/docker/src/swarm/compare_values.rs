@@ -68,8 +68,8 @@ pub(super) async fn reuse_warning(
     }
 
     let has_deployed_version = deployed_number > 0;
-    let is_deployed_version_deleted =
-        has_deployed_version && !secret.stored_versions().any(|version| version.number == deployed_number);
+    let is_deployed_version_deleted = has_deployed_version
+        && !secret.stored_versions().any(|version| version.number == deployed_number && !version.is_tombstone());
     if is_deployed_version_deleted {
         return Ok(Some(warning(ValueCheck::NotComparable { version: deployed_number })));
     }

@@ -7,6 +7,7 @@ mod list;
 mod logs;
 pub(crate) mod plan;
 mod prune;
+mod revoke;
 pub(crate) mod secrets;
 pub(crate) mod services;
 mod write_off;

@@ -10,7 +10,6 @@ use wardroom_api::v1::{self, CheckLevel, Plan, PlanAction, PlanCheck, PlanStep, 
 use wardroom_api::{PARKED_CONSTRAINT, StackWarning};
 use wardroom_keys::{Placeholder, hex};
 
-use crate::deployments;
 use crate::jobs::{self, runs_once};
 use crate::names::{STACK_LABEL, display_name};
 use crate::objects::{Service, Task};
@@ -18,6 +17,7 @@ use crate::rotation::erase;
 use crate::rotation_journal::{Journal, RotatedService};
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{EngineObjects, SwarmSnapshot, TaskCounts};
+use crate::{deployments, tombstones};
 
 /// The plan for a rotation or revocation, and the services to change if it is carried out.
 pub(crate) struct PlannedChange {
@@ -216,7 +216,7 @@ pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, 
     let mut add_step = |action: PlanAction, subject: &str, detail: &str| {
         change.plan.steps.push(PlanStep { action: action.into(), subject: subject.into(), detail: detail.into() });
     };
-    for old in erased {
+    for old in erased.into_iter().filter(|old| !old.is_tombstone()) {
         add_step(
             PlanAction::Destroy,
             &old.docker.spec.name,
@@ -259,7 +259,13 @@ pub(super) fn plan_revocation(
     version_ids: &[String],
     revokes_all: bool,
 ) -> PlannedChange {
-    let stack_warning = "restores the revoked value; `wardroom stack deploy` does not";
+    let deleted = tombstones::deletable(&snapshot.docker, secret, version_ids);
+    let revoked = secret.stored_versions().filter(|version| version_ids.contains(&version.docker.id));
+    let stack_warning = if revoked.filter(|version| !version.is_tombstone()).count() > deleted.len() {
+        "restores the revoked value; `wardroom stack deploy` does not"
+    } else {
+        "fails until you rotate the secret, or restores the revoked value if the stack has it in a `file`"
+    };
     let mut change = plan_replacement(
         snapshot,
         version_ids,
@@ -268,6 +274,11 @@ pub(super) fn plan_revocation(
         stack_warning,
         |job| !jobs::is_at_work(&snapshot.docker, job),
     );
+    change.plan.steps.extend(deleted.iter().map(|version| PlanStep {
+        action: PlanAction::Destroy.into(),
+        subject: version.docker.spec.name.clone(),
+        detail: "its value is deleted from Docker, and a deployment that names it fails".to_owned(),
+    }));
     if let Some(owner) = secret.owner() {
         change.block(owner.refusal(&secret.name));
     }

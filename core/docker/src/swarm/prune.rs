@@ -38,20 +38,20 @@ impl Swarm {
             for old_version in old_versions(&snapshot, &secret, &request) {
                 steps.push(plan_step(&secret, &old_version));
                 if old_version.reason_to_keep.is_none() {
-                    unneeded_versions.push(old_version.version.name());
+                    unneeded_versions.push((secret.path_of(old_version.version), old_version.version.name()));
                 }
             }
         }
 
         if !request.plan_only {
-            for version in &unneeded_versions {
-                self.engine.delete(&format!("/secrets/{}", version.id)).await?;
+            for (path, version) in &unneeded_versions {
+                self.engine.delete(&format!("/{path}")).await?;
                 self.audit_event(Event::Destroyed { versions: Versions::all(&version.name), note: "" }).await;
             }
         }
         Ok(v1::PruneVersionsResponse {
             plan: Some(snapshot.plan(steps)),
-            destroyed: unneeded_versions.into_iter().map(|version| version.name).collect(),
+            destroyed: unneeded_versions.into_iter().map(|(_, version)| version.name).collect(),
             index: self.refresh_and_get_index().await,
         })
     }
@@ -62,6 +62,7 @@ fn plan_step(secret: &VersionedSecret, old_version: &OldVersion<'_>) -> v1::Plan
     let subject = format!("{} (version {} of {})", version.docker.spec.name, version.number, secret.name);
     let (action, detail) = match &old_version.reason_to_keep {
         Some(reason) => (PlanAction::Keep, format!("stays: {reason}")),
+        None if version.is_tombstone() => (PlanAction::Destroy, "only the record of its revocation is left".to_owned()),
         None if version.is_revoked() => {
             (PlanAction::Destroy, "a stack file with this revoked value is then no longer recognized".to_owned())
         }

@@ -1,5 +1,5 @@
-//! Creates, rotates, revokes and removes secrets of a Docker Swarm. The module `plan` decides whether a rotation or a
-//! revocation is allowed, and which services it changes.
+//! Creates, rotates and removes secrets of a Docker Swarm. The module `plan` decides whether a rotation is allowed, and
+//! which services it changes.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -7,26 +7,24 @@ use std::time::Duration;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 use tonic::Status;
-use wardroom_api::VersionScope;
 use wardroom_api::audit::Event;
 use wardroom_api::plural::plural;
 use wardroom_api::v1::{self, RotationAction, value};
 
 use wardroom_keys::{OsRandom, Random, SecretBytes, hex, password};
 
-use super::plan::{first_free_version, placeholder_refusal, plan_revocation, plan_rotation, services_using};
+use super::plan::{first_free_version, placeholder_refusal, plan_rotation, services_using};
 use super::{CallResult, Swarm, check_plan_is_as_confirmed, compare_values, not_found, relabel, unsupported_by_docker};
 use crate::active_rotations::{self, ActiveRotation};
+use crate::audit_log;
 use crate::earlier_values::DEPLOYED_LABEL;
-use crate::names::{REVOKED_LABEL, VersionName, display_name, version_labels};
-use crate::objects::{FileChange, change_files};
+use crate::names::{VersionName, display_name, version_labels};
 use crate::owner::OwnerLabel;
-use crate::rotation::{self, is_abandoned};
+use crate::rotation::is_abandoned;
 use crate::rotation_journal::{Journal, Phase, ROTATION_LABEL, RotatedService};
+use crate::snapshot::held_secrets;
 use crate::snapshot::versions::{Version, VersionedSecret};
-use crate::snapshot::{EngineObjects, held_secrets};
 use crate::stored_values::{self, decode_config};
-use crate::{audit_log, jobs};
 
 const VALUE_BYTES_MAX: usize = 500 * 1024;
 /// What the error says that Docker lacks, when a user tries to roll a secret back to an earlier value.
@@ -120,6 +118,8 @@ impl Swarm {
     ) -> CallResult<v1::RotateSecretResponse> {
         let snapshot = self.snapshot().await?;
         let secret = snapshot.secret(&request.reference)?;
+        // Deployments need the base name again, and there is no old value to lose.
+        request.erase_old |= secret.stored_versions().all(Version::is_tombstone);
         let mut change = plan_rotation(&snapshot, &secret, request.erase_old);
         // A rollback names an earlier version instead of a value, so fetch that version's content.
         if let Some(value) = &request.value
@@ -203,89 +203,6 @@ impl Swarm {
         let id = stored_values::create(&self.engine, &secret.name, &new.name, new.value, labels, templating).await?;
         self.audit_event(Event::RotatedOnSwarm { secret: &secret.name, from: &journal.from.name, to: &new.name }).await;
         Ok(StartedRotation { guard, new_version: VersionName { id, name: new.name }, journal })
-    }
-
-    /// Removes one version, or all versions, from the services and marks them as revoked. Their values stay in Docker's
-    /// store until the versions are deleted. Refuses `shred`, which would also replace the store's encryption keys.
-    pub(super) async fn revoke_secret(&self, request: v1::RevokeSecretRequest) -> CallResult<v1::RevokeSecretResponse> {
-        let snapshot = self.snapshot().await?;
-        if request.shred {
-            return Err(unsupported_by_docker("keys that can be destroyed"));
-        }
-        let secret = snapshot.secret(&request.reference)?;
-        let revokes_all = VersionScope::from_proto(request.version) == VersionScope::All;
-        let mut to_revoke = secret.clone();
-        if !revokes_all {
-            to_revoke.versions.retain(|version| version.number == request.version);
-            if to_revoke.versions.is_empty() {
-                return Err(not_found("version", &format!("{}@{}", secret.name, request.version)));
-            }
-        }
-
-        let version_ids = to_revoke.version_ids();
-        let change = plan_revocation(&snapshot, &secret, &version_ids, revokes_all);
-        check_plan_is_as_confirmed(&request.plan_basis, &change.plan)?;
-        if !request.plan_only {
-            change.check_not_blocked()?;
-            if revokes_all {
-                self.end_rotation_for_revocation(&secret).await?;
-            }
-            self.remove_from_services(&snapshot.docker, &change.services, &version_ids).await?;
-            self.mark_as_revoked(&to_revoke).await?;
-        }
-        let index = self.refresh_and_get_index().await;
-        Ok(v1::RevokeSecretResponse { plan: Some(change.plan), index, ..Default::default() })
-    }
-
-    /// Ends the secret's running rotation, if it has one, by marking it as rolled back. This is for the revocation of
-    /// all versions, which leaves the rotation with no version to move the services to.
-    async fn end_rotation_for_revocation(&self, secret: &VersionedSecret) -> CallResult<()> {
-        let Some((version, journal)) = secret.running_rotation() else { return Ok(()) };
-        let failure_reason = "the secret was revoked".to_owned();
-        let mut final_journal = Journal { phase: Phase::RolledBack, failure_reason, ..journal.clone() };
-        let result = rotation::store_journal(&self.engine, &version.name(), &mut final_journal, journal.phase).await;
-        result.map_err(|error| Status::aborted(format!("{error}; try again")))
-    }
-
-    /// Removes the files with these versions from the services, in a way that no rollback can undo.
-    async fn remove_from_services(
-        &self,
-        docker: &EngineObjects,
-        services: &[RotatedService],
-        version_ids: &[String],
-    ) -> CallResult<()> {
-        for service in services {
-            let path = format!("services/{}", service.id);
-            let edit = self.engine.edit(&path, |spec| {
-                if docker.service(&service.id).is_some_and(|service| jobs::runs_once(docker, service)) {
-                    jobs::park(spec);
-                }
-                change_files(spec, &|_file_name, version| {
-                    if version_ids.contains(&version.id) { FileChange::Remove } else { FileChange::Keep }
-                })
-            });
-            edit.await?;
-            // Docker keeps the spec from before the last write for rollbacks, and that spec still has the revoked
-            // versions. Writing the service once more, unchanged, replaces it.
-            self.engine.edit(&path, |_| true).await?;
-        }
-        Ok(())
-    }
-
-    /// Labels every version in `secret` as revoked, and records the revocation in the audit log.
-    async fn mark_as_revoked(&self, secret: &VersionedSecret) -> CallResult<()> {
-        for version in secret.stored_versions() {
-            let path = secret.path_of(version);
-            let edit = self.engine.edit(&path, |spec| {
-                spec["Labels"][REVOKED_LABEL] = json!(Timestamp::now().to_string());
-                true // The spec has changed.
-            });
-            edit.await?;
-        }
-        let versions =
-            secret.versions.iter().map(|version| (version.docker.spec.name.as_str(), version.docker.id.as_str()));
-        self.audit_event(Event::RevokedOnSwarm { secret: &secret.name, versions: versions.collect() }).await;
-        Ok(())
     }
 
     /// Deletes all versions of a secret, unless a service or a container still uses one of them.

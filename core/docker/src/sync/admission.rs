@@ -62,6 +62,11 @@ pub(super) enum Refusal {
          syncing it, run `wardroom service update --{noun}-rm {secret_id} {service}`"
     )]
     Exists { noun: &'static str, name: String, secret_id: String, service: String },
+    #[error(
+        "Docker's value of {0} is not the one that was imported, and a take-over would delete it; run `wardroom \
+         context import CONTEXT --read-values` again, or replace it with `wardroom secret rotate {0}`"
+    )]
+    ChangedSinceImport(String),
     #[error("{}", .owner.refusal(.name))]
     Owned { name: String, owner: Owner },
 }

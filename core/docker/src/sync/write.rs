@@ -84,6 +84,13 @@ impl SwarmSync {
         if let Err(refusal) = admission::check(docker, secret, file, &self.owner, self.take_over.allows(&file.name)) {
             return Ok(SecretState::Refused(refusal.to_string()));
         }
+        if let Some(secret) = secret.filter(|secret| secret.owner().is_none())
+            && let [value] = &file.values[..]
+            && docker.imports.get(&secret.name) == Some(value)
+            && !compare_values::is_current(&self.swarm.engine, secret, &file.bytes).await?
+        {
+            return Ok(SecretState::Refused(admission::Refusal::ChangedSinceImport(file.name.clone()).to_string()));
+        }
         if let Some(reason) = self.refusals_by_content.get(&file.values) {
             return Ok(SecretState::Refused(reason.clone()));
         }

@@ -80,13 +80,17 @@ fn report_base_name(view: &ClusterView, secret: &Secret, findings: &mut Findings
     let name = &secret.name;
     let rotation = view.rotation_of_secret(&secret.id).filter(|last| last.phase() == RotationPhase::Done);
     let base = secret.versions.iter().find(|version| version.name == *name && secrets::is_stored_by_docker(version));
+    let has_lost_base = rotation.is_some_and(|rotation| {
+        (rotation.erases_old && !rotation.message.is_empty())
+            || secret.versions.iter().any(|version| version.name == *name)
+    });
     let (severity, what, why) = match (base, rotation) {
         (Some(base), _) if base.may_be_revoked && base.number == secret.current => (
             Severity::Failure,
             format!("a deployment has created {name} again after its revocation"),
             "an outdated stack file restores the revoked value",
         ),
-        (None, Some(rotation)) if rotation.erases_old && !rotation.message.is_empty() => {
+        (None, _) if secret.current > 0 && has_lost_base => {
             (Severity::Warning, format!("Docker has no secret named {name}"), "deployments that use this name fail")
         }
         (Some(base), Some(rotation)) if base.number > rotation.to && base.number == secret.current => (

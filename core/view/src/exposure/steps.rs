@@ -307,10 +307,16 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
 
     let name = &secret.name;
     let is_revoked = secret.version(number).is_some_and(|version| !version.has_value());
+    let is_deployed = view
+        .tasks
+        .values()
+        .filter(|task| task.desired() <= TaskState::Running)
+        .flat_map(|task| &task.files)
+        .any(|file| file.secret_id == secret.id && file.version == number);
     let command = if number == secret.current {
         // The value must be replaced first, and an earlier step has the command for that.
         String::new()
-    } else if is_revoked && !destroys_revoked_values {
+    } else if is_revoked && !destroys_revoked_values && !is_deployed {
         // Docker keeps storing a revoked version until the version is removed.
         format!("wardroom secret prune --keep 0 {name}")
     } else {

@@ -40,7 +40,7 @@ pub fn condense(plan: &mut Plan, revocations: &[PlannedRevocation], view: &Clust
     }
 
     let mut lines = Vec::new();
-    // A Docker Swarm destroys nothing and replaces whole tasks, which the steps of its plan already describe.
+    // A Docker Swarm deletes whole secrets and replaces whole tasks, which the steps of its plan already describe.
     if Capabilities::of(view).destroys_revoked_values {
         if let Some(line) = condense_destroyed_versions(plan, &revoked, view) {
             lines.push(line);

@@ -8,11 +8,13 @@ use std::path::PathBuf;
 use clap::Args;
 use serde_json::json;
 use wardroom_api::v1;
-use wardroom_api::v1::PlanAction;
+use wardroom_api::v1::{Executor, Kind, PlanAction};
+use wardroom_docker::imports::{self, Imports, ValueId};
 use wardroom_report::Report;
 use wardroom_spec::config_name::CONFIG_PREFIX;
 use wardroom_view::Backend;
 use wardroom_view::format::count;
+use wardroom_view::rotations::is_running;
 
 use crate::connection::endpoint::{self, ClusterEndpoint};
 
@@ -72,14 +74,28 @@ struct SwarmSecret {
     current: v1::Version,
     value: Option<v1::Value>,
     action: ImportAction,
+    /// The id of the secret that an earlier import has created, and that this one brings up to date.
+    updates: Option<String>,
+}
+
+impl SwarmSecret {
+    fn step(&self) -> (PlanAction, &'static str) {
+        match (self.action.is_copied(), &self.updates) {
+            (false, _) => (PlanAction::Keep, "leave"),
+            (true, None) => (PlanAction::Create, "create"),
+            (true, Some(_)) => (PlanAction::Swap, "update"),
+        }
+    }
 }
 
 /// `context import`: creates the Docker Swarm's secrets and configs in the selected cluster, and then grants them to
 /// the services that have the same name in both clusters. A failure for one object doesn't stop the others.
 pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Report> {
     let swarm = connect_to_swarm(import, session)?;
-    let existing_names: BTreeSet<String> = session.secrets().await?.into_iter().map(|secret| secret.name).collect();
-    let mut entries = swarm_secrets(import, &existing_names, &swarm).await?;
+    let existing = session.secrets().await?;
+    let existing_names: BTreeSet<String> = existing.iter().map(|secret| secret.name.clone()).collect();
+    let copies = untouched_copies(&existing, &swarm, session).await?;
+    let mut entries = swarm_secrets(import, &existing_names, &copies, &swarm).await?;
     let mut grants = missing_grants(&swarm, session).await?;
     drop_impossible_grants(&mut grants, &existing_names, &entries);
     if !session.approve_plan(Ask::Never, plan(import, &entries, &grants)).await? {
@@ -89,12 +105,20 @@ pub async fn run(import: &ContextImport, session: &mut Session) -> Result<(), Re
 
     read_missing_values(&mut entries, import, &swarm).await?;
     let mut errors = Vec::new();
+    let mut imported = Imports::new();
     for entry in entries.iter_mut().filter(|entry| entry.value.is_some()) {
-        let result = create(entry, session).await;
+        let result =
+            store(entry, session).await.map(|id| imported.extend(id.map(|id| (entry.secret.name.clone(), id))));
         if result.is_err() {
             entry.action = ImportAction::Skip("could not be created");
         }
         batch::collect_error(&mut errors, result)?;
+    }
+
+    if let Err(error) = imports::add(&swarm.target.engine()?, &imported).await {
+        session
+            .output
+            .warn(&format!("a take-over will not notice if Docker's values change after this import: {error}"));
     }
 
     // Some secrets may have failed to be created, so check the grants again.
@@ -130,23 +154,44 @@ fn connect_to_swarm(import: &ContextImport, session: &Session) -> Result<Session
     Session::connect(swarm, session.output.clone())
 }
 
+/// The secrets that are still as an earlier import has left them, and that no program of the cluster uses.
+async fn untouched_copies(existing: &[v1::Secret], swarm: &Session, session: &Session) -> Result<Imports, Report> {
+    let earlier = imports::read(&swarm.target.engine()?).await;
+    let mut copies = earlier.map_err(|error| Report::failure(format!("cannot read the earlier imports: {error}")))?;
+    let programs = specs_by_name(session).await?.into_values().filter(|spec| spec.executor() != Executor::Swarm);
+    let used: BTreeSet<String> = programs.flat_map(|spec| spec.grants).map(|grant| grant.secret_id).collect();
+    let unused = existing.iter().filter(|secret| secret.template_driver.is_empty() && !used.contains(&secret.id));
+    let current: BTreeSet<_> = unused.map(|secret| (secret.id.as_str(), secret.current)).collect();
+    copies.retain(|_, copy| current.contains(&(copy.secret_id.as_str(), copy.version)));
+    Ok(copies)
+}
+
 /// Lists the Swarm's secrets and configs that have a current version, and decides what to do with each.
 /// `existing_names` are those of the secrets in the destination cluster.
 async fn swarm_secrets(
     import: &ContextImport,
     existing_names: &BTreeSet<String>,
+    copies: &Imports,
     swarm: &Session,
 ) -> Result<Vec<SwarmSecret>, Report> {
+    let rotations = swarm.view(&[Kind::Rotation]).await?;
     let mut entries = Vec::new();
     for secret in swarm.secrets().await?.into_iter().filter(|secret| secret.current > 0) {
         let current = secret.versions.iter().find(|version| version.number == secret.current);
         let current = current.cloned().unwrap_or_default();
-        let (value, action) = if existing_names.contains(&secret.name) {
-            (None, ImportAction::Skip("already exists"))
+        // A file may be outdated, so only Docker's own value updates a copy.
+        let updates = copies
+            .get(&secret.name)
+            .filter(|_| import.read_values && import.values.is_none())
+            .map(|copy| copy.secret_id.clone());
+        let (value, action) = if existing_names.contains(&secret.name) && updates.is_none() {
+            (None, ImportAction::Skip("already exists; Docker's value may differ, and is not copied"))
+        } else if rotations.rotation_of_secret(&secret.id).is_some_and(is_running) {
+            (None, ImportAction::Skip("is being rotated; import again when that has finished"))
         } else {
             find_value(&secret, &current.name, import, swarm).await?
         };
-        entries.push(SwarmSecret { secret, current, value, action });
+        entries.push(SwarmSecret { secret, current, value, action, updates });
     }
     Ok(entries)
 }
@@ -154,7 +199,7 @@ async fn swarm_secrets(
 fn plan(import: &ContextImport, entries: &[SwarmSecret], grants: &[v1::GrantChange]) -> Plan {
     let mut plan = Plan::new(format!("Import from {}", import.name), "import it", &import.name);
     for entry in entries {
-        let action = if entry.action.is_copied() { PlanAction::Create } else { PlanAction::Keep };
+        let (action, _) = entry.step();
         plan.step(action, &entry.secret.name, entry.action.detail());
     }
     for change in grants.iter().filter(|change| !change.add.is_empty()) {
@@ -165,7 +210,11 @@ fn plan(import: &ContextImport, entries: &[SwarmSecret], grants: &[v1::GrantChan
 }
 
 fn copied_names(entries: &[SwarmSecret]) -> BTreeSet<&str> {
-    entries.iter().filter(|entry| entry.action.is_copied()).map(|entry| entry.secret.name.as_str()).collect()
+    entries
+        .iter()
+        .filter(|entry| entry.action.is_copied() && entry.updates.is_none())
+        .map(|entry| entry.secret.name.as_str())
+        .collect()
 }
 
 /// Removes each grant whose secret will be missing from the destination cluster, because it doesn't exist there and
@@ -258,7 +307,19 @@ async fn read_missing_values(
     Ok(())
 }
 
-async fn create(entry: &mut SwarmSecret, session: &Session) -> Result<(), Report> {
+/// Returns the new version, unless the value has not changed since the last import.
+async fn store(entry: &mut SwarmSecret, session: &Session) -> Result<Option<ValueId>, Report> {
+    if let Some(secret_id) = entry.updates.clone() {
+        let (reference, value) = (secret_id.clone(), entry.value.take());
+        let message = v1::RotateSecretRequest { reference, value, if_changed: true, ..Default::default() };
+        let answer =
+            session.call(message).await.map_err(|error| Report::from(error).with_context(&entry.secret.name))?;
+        if answer.rotation_id.is_empty() {
+            entry.action = ImportAction::Skip("already exists");
+            return Ok(None);
+        }
+        return Ok(Some(ValueId { secret_id, version: answer.version }));
+    }
     let message = v1::CreateSecretRequest {
         name: entry.secret.name.clone(),
         value: entry.value.take(),
@@ -267,7 +328,7 @@ async fn create(entry: &mut SwarmSecret, session: &Session) -> Result<(), Report
         ..Default::default()
     };
     match session.call(message).await {
-        Ok(_) => Ok(()),
+        Ok(created) => Ok(Some(ValueId { secret_id: created.id, version: 1 })),
         Err(error) => Err(Report::from(error)
             .with_context(&entry.secret.name)
             .hint("fix the cause, then import again; existing secrets are skipped")),
@@ -313,7 +374,7 @@ enum Stage {
 fn listing(import: &ContextImport, entries: &[SwarmSecret], grants: &[v1::GrantChange], stage: Stage) -> Listing {
     let mut table = Table::new(&["ACTION", "SECRET", "DETAIL"]);
     for entry in entries {
-        let action = if entry.action.is_copied() { "create" } else { "leave" };
+        let (_, action) = entry.step();
         table.row([action, &entry.secret.name, entry.action.detail()]);
     }
     for change in grants {

@@ -64,7 +64,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     let caution = if session.target.capabilities().destroys_revoked_values {
         "this cannot be undone: the encrypted value is destroyed immediately"
     } else {
-        "services lose access to the secret; Docker stores the value until the secret is removed"
+        "this cannot be undone: services lose access to the secret"
     };
     let mut plan = Plan::new(format!("Revoke {subject}"), verb, &display_name).with_kind(Kind::Secret).caution(caution);
     plan.revoked.push(PlannedRevocation { secret_id: secret.id.clone(), version });
@@ -80,6 +80,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
     }
 
     let answer = session.call(request).await?;
+    super::rotate::note_stack_warning(answer.plan.as_ref(), session);
     // Older managers do not track credentials, so they don't run the retire hook for a revoked value.
     if let Some(hook) = &secret.retire_hook
         && !session.cluster().await?.supports(Feature::Credentials)

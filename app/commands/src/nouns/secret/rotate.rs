@@ -213,7 +213,7 @@ async fn wait_and_report(
     let change = Change::Rotation { id: answer.rotation_id.clone(), secret_id: secret.id.clone(), is_cancelled: false };
     session.output.accepted(answer.index, change.clone());
     if !session.waits(detach) {
-        note_stack_warning(answer, session);
+        note_stack_warning(answer.plan.as_ref(), session);
         let document = json!({
             "version": answer.version,
             "version_name": answer.version_name,
@@ -250,14 +250,14 @@ async fn wait_and_report(
     }
     output.notes(&verdict.notes);
     if is_done {
-        note_stack_warning(answer, session);
+        note_stack_warning(answer.plan.as_ref(), session);
     }
     verdict.into_result()
 }
 
-/// Repeats the plan's warning that `docker stack deploy` may undo the rotation, because `--yes` skips the plan.
-fn note_stack_warning(answer: &v1::RotateSecretResponse, session: &Session) {
-    let Some(plan) = &answer.plan else { return };
+/// Repeats the plan's warning that `docker stack deploy` may undo the change, because `--yes` skips the plan.
+pub(super) fn note_stack_warning(plan: Option<&v1::Plan>, session: &Session) {
+    let Some(plan) = plan else { return };
     for warning in plan.checks.iter().filter_map(|check| StackWarning::parse(&check.text)) {
         session.output.note(&warning.to_string());
     }
