@@ -25,8 +25,12 @@ pub(crate) fn a_unit_is_restarted_on_one_machine_at_a_time_and_watched(machines:
     assert_eq!(m1.ok("sort -u rolled.log | xargs"), "down m1 up m1");
     assert_eq!(states(), ["active"; 3]);
 
+    m1.ok("cp /etc/systemd/system/rolled.service /etc/systemd/system/forgotten.service; systemctl start forgotten");
     m2.ok("systemctl stop rolled");
-    assert!(rotate("good-4").ok().contains("on m2 (stopped)"));
+    let result = rotate("good-4").ok();
+    assert!(result.contains("on m2 (stopped)") && result.contains("forgotten may keep the old value"), "{result}");
+    m1.wait_until("wardroom status --all | grep 'unit forgotten on m1'");
+    m1.ok("systemctl stop forgotten");
     assert!(m1.ok("wardroom secret revoke rolled_key --plan").contains("unit rolled stops on 3 machines"));
     m1.ok("wardroom secret revoke rolled_key --yes");
     m1.wait_until("wardroom service ls | grep 'rolled.*stopped'");
@@ -36,4 +40,20 @@ pub(crate) fn a_unit_is_restarted_on_one_machine_at_a_time_and_watched(machines:
     m1.ok("wardroom service update --secret-add rolled_key rolled");
     assert_eq!(states(), ["active", "active", "inactive"]);
     m1.ok("wardroom service rm rolled; wardroom secret rm rolled_key extra");
+}
+
+pub(crate) fn a_process_that_is_down_does_not_block_its_repair(m1: &Machine) {
+    let unit = "[Service]\nPIDFile=/run/picky.pid\nExecStart=sh /usr/local/bin/picky\n";
+    let program = "trap 'grep -q good /run/wardroom/files/picky/picky || exit 3' HUP\n\
+                   echo $$ >/run/picky.pid; while :; do sleep 9999 & wait; done";
+    m1.write("/etc/systemd/system/picky.service", unit);
+    m1.write("/usr/local/bin/picky", program);
+    m1.ok("systemctl start picky; printf good-1 | wardroom secret create picky -");
+    m1.wait_until("test -s /run/picky.pid");
+    m1.ok("wardroom service create --name picky --executor files --constraint node.hostname==m1 --secret picky \
+           --reload-pidfile /run/picky.pid --update-monitor 2s");
+    m1.run("printf bad-2 | wardroom secret rotate picky - --yes").refused(1, &["picky.pid"]);
+    m1.wait_until("wardroom service ls | grep 'picky.*failed'");
+    assert!(m1.ok("printf good-3 | wardroom secret rotate picky - --yes").contains("(stopped)"));
+    m1.ok("wardroom service rm picky; wardroom secret rm picky");
 }

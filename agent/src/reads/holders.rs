@@ -167,6 +167,10 @@ pub(crate) fn oldest_worker(server: u32) -> Option<(u32, Duration)> {
     oldest(children.filter(|child| child.started < server.started + START && child.is_forked()))
 }
 
+pub(crate) fn process_age(pid: u32) -> Option<Duration> {
+    oldest(ProcFs::find(pid).into_iter()).map(|(_, age)| age)
+}
+
 fn oldest(processes: impl Iterator<Item = Process>) -> Option<(u32, Duration)> {
     let oldest = processes.filter(|process| process.is_running()).min_by_key(|process| process.started)?;
     Some((oldest.pid, Duration::from_millis(10 * ProcFs::default().now().saturating_sub(oldest.started))))

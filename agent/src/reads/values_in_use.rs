@@ -237,7 +237,8 @@ impl TargetReads {
             // We see each read a little late, so one that is recorded just after the fork may have come before it.
             forked_at = forked_at.min(stat.started.saturating_add(EVENT_DELAY));
 
-            if self.history_of(stat.parent, stats).is_none() {
+            // systemd reads files for its units, but has only adopted the daemons among its children.
+            if stat.parent == 1 || self.history_of(stat.parent, stats).is_none() {
                 // Stop early for unrelated processes, which are most of those on the machine: they were forked before
                 // the file was first read, or cannot see this task's files.
                 let (_, first_read_at) = self.all_reads.first()?;

@@ -133,15 +133,21 @@ impl Reload {
         words.any(|word| ["restart", "try-restart", "stop", "down", "--force-recreate"].contains(&word))
     }
 
-    /// Says what the hook does and what is watched afterwards, such as `app is restarted and watched`.
+    /// Says what the hook does and what is watched afterwards, such as `app is restarted and watched for crashes`.
     pub fn describe(&self) -> String {
         let about = |units: &[String], verb| {
-            format!("{} {} {verb} and watched", units.join(", "), if units.len() == 1 { "is" } else { "are" })
+            format!(
+                "{} {} {verb} and watched for crashes",
+                units.join(", "),
+                if units.len() == 1 { "is" } else { "are" }
+            )
         };
         match (self.restarted_units(), self.reloaded_units(), &self.how) {
             (units @ [_, ..], ..) => about(units, "restarted"),
             (_, units @ [_, ..], _) => about(units, "reloaded"),
-            (.., Some(reload::How::Pidfile(file))) => format!("the process of {} is signalled and watched", file.path),
+            (.., Some(reload::How::Pidfile(file))) => {
+                format!("the process of {} is signalled and watched for crashes", file.path)
+            }
             _ if self.restarts() => {
                 "the reload command runs, even for a stopped program, and any reader is watched".to_owned()
             }

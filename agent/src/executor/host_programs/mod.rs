@@ -36,23 +36,34 @@ pub(super) struct HostPrograms {
     /// What the last trial has expected.
     lasting_groups: BTreeSet<Group>,
     hook_ended_at: Mutex<Instant>,
+    is_on_trial: bool,
+    has_failed_trial: bool,
+    /// Whether the process of the pidfile was missing before the last change.
+    lacked_process: bool,
 }
 
 impl HostPrograms {
     /// `containers` is the machine's engine, with the path that its containers mount to get the files.
     pub(super) fn new(job: &Job, containers: Option<(Engine, PathBuf)>, stopped: StoppedUnits) -> Self {
-        let observer = Observer { job: job.clone(), containers, stopped };
+        let observer = Observer { job: job.clone(), containers, stopped, has_stopped_process: false };
         Self {
             health: Watch::start(observer.clone(), None).into(),
             observer,
             lasting_groups: BTreeSet::new(),
             hook_ended_at: Instant::now().into(),
+            is_on_trial: false,
+            has_failed_trial: false,
+            lacked_process: false,
         }
     }
 
     /// Waits until the programs' health changes. Can be cancelled without losing anything.
     pub(super) async fn next_health(&mut self) -> ProgramHealth {
-        self.health.get_mut().next().await.expect("a watch never ends")
+        let health = self.health.get_mut().next().await.expect("a watch never ends");
+        if std::mem::take(&mut self.is_on_trial) {
+            self.has_failed_trial = health.is_failure();
+        }
+        health
     }
 
     /// Finds the units that an operator has stopped. Call it before the worker stops any.
@@ -87,7 +98,14 @@ impl HostPrograms {
             stopped.set(job, unit, cause);
         }
 
+        // A process that was already down must not block the value that repairs it. The rollback of the value that has
+        // ended it still fails, so that the operator learns of that.
+        let is_down = self.observer.lacks_process();
+        let was_down = std::mem::replace(&mut self.lacked_process, is_down);
+        let has_crashed = std::mem::take(&mut self.has_failed_trial) && !was_down;
+        self.observer.has_stopped_process = is_down && !has_crashed && change.count_before.is_some();
         let mut trial = self.observer.begin_trial(change).await;
+        self.is_on_trial = trial.is_some();
         if let Some(trial) = &mut trial {
             // Soon after a rollback, no process is old yet. Only the last trial knows what is normal.
             if self.hook_ended_at.get_mut().elapsed() < 2 * trial.time_limit() {
@@ -109,6 +127,9 @@ impl HostPrograms {
 
     async fn reload(&self, job: &Job) -> Result<(), ReloadError> {
         let Some(hook) = &job.run.reload else { return Ok(()) };
+        if self.observer.has_stopped_process && self.observer.lacks_process() {
+            return Ok(());
+        }
         if let ([], Some(how)) = (hook_units(job), &hook.how) {
             return reload::notify(how, job).await;
         }
@@ -118,6 +139,9 @@ impl HostPrograms {
         for unit in hook.reloaded_units() {
             let state = UnitState::of(unit).await;
             match state.as_ref().map(UnitState::phase) {
+                Some(Phase::Running) if state.as_ref().is_some_and(UnitState::is_recovering) => {
+                    to_restart.push(unit.clone())
+                }
                 Some(Phase::Running | Phase::Finished) | None => to_reload.push(unit.clone()),
                 // A unit that a bad value has crashed cannot be reloaded, and one that is bound to the files has
                 // stopped with the daemon.

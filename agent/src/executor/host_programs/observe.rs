@@ -33,9 +33,23 @@ pub(super) struct Observer {
     pub(super) job: Job,
     pub(super) containers: Option<(Engine, PathBuf)>,
     pub(super) stopped: StoppedUnits,
+    /// Whether the process of the pidfile was stopped before the change, and so need not run.
+    pub(super) has_stopped_process: bool,
 }
 
 impl Observer {
+    fn pidfile(&self) -> Option<&str> {
+        match self.job.run.reload.as_ref()?.how.as_ref()? {
+            How::Pidfile(file) => Some(&file.path),
+            _ => None,
+        }
+    }
+
+    /// Whether the hook names a pidfile whose process does not run.
+    pub(super) fn lacks_process(&self) -> bool {
+        self.pidfile().is_some_and(|path| pidfile_sample(path).phase == Phase::Stopped)
+    }
+
     /// Returns `None` if the change has no program to harm. A revocation is never undone, and must not wait for this.
     pub(super) async fn begin_trial(&self, change: FileChange) -> Option<Trial> {
         if change.is_revocation && change.count_before > Some(change.count_after) {
@@ -83,8 +97,9 @@ impl Observer {
                 found.programs.insert(Program::Reader(unit), state.sample());
             }
         }
-        if let Some(How::Pidfile(file)) = job.run.reload.as_ref().and_then(|hook| hook.how.as_ref()) {
-            found.programs.insert(Program::Pidfile(file.path.clone()), pidfile_sample(&file.path));
+        if let Some(path) = self.pidfile() {
+            let sample = Sample { must_run: !self.has_stopped_process, ..pidfile_sample(path) };
+            found.programs.insert(Program::Pidfile(path.to_owned()), sample);
         }
         if let Some((engine, path)) = &self.containers {
             match add_containers(engine, path, &mut found).await {
@@ -115,7 +130,7 @@ fn pidfile_sample(path: &str) -> Sample {
     let pid = parse_pidfile(&std::fs::read_to_string(path).unwrap_or_default());
     let pid = pid.map(|pid| pid.as_raw_nonzero().get().unsigned_abs()).filter(|pid| process_start_time(*pid).is_some());
     let phase = if pid.is_some() { Phase::Running } else { Phase::Stopped };
-    Sample { phase, pid: pid.unwrap_or(0), must_run: true, ..Sample::default() }
+    Sample { phase, pid: pid.unwrap_or(0), ..Sample::default() }
 }
 
 async fn add_containers(engine: &Engine, path: &Path, found: &mut Observation) -> Result<(), EngineError> {

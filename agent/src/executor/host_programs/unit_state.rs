@@ -7,6 +7,7 @@ use tokio::time::timeout;
 
 use super::judge::{Phase, Sample};
 use crate::executor::reload::host_command;
+use crate::reads::process_age;
 
 pub(super) async fn ask_systemd(arguments: &[&str]) -> Option<String> {
     let output = host_command("systemctl").args(arguments).stdout(Stdio::piped()).output();
@@ -41,6 +42,12 @@ impl UnitState {
         self.get("BindsTo").contains("wardroom-files@") && self.get("UnitFileState") == "enabled"
     }
 
+    /// Whether systemd has only just started the unit again after a crash. It may be about to crash once more.
+    pub(super) fn is_recovering(&self) -> bool {
+        const RECOVERY: Duration = Duration::from_secs(10);
+        self.number("NRestarts") > 0 && process_age(self.number("MainPID")).is_some_and(|age| age < RECOVERY)
+    }
+
     /// Whether the unit has stopped on request, and not because its program has exited.
     pub(super) fn was_told_to_stop(&self) -> bool {
         let time = |event: &str| self.get(&format!("{event}TimestampMonotonic")).parse::<u64>().unwrap_or(0);
@@ -60,6 +67,7 @@ impl UnitState {
         let status = self.number("ExecMainStatus");
         let failure = || {
             Phase::Failed(match self.get("Result") {
+                "exit-code" if status == 0 => "has a command that fails".to_owned(),
                 "exit-code" | "success" => format!("has exited with code {status}"),
                 result => format!("has failed ({result})"),
             })

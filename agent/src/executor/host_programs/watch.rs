@@ -46,6 +46,12 @@ impl Watch {
 
     async fn run_trial(&mut self, mut trial: Trial) -> ProgramHealth {
         let began = Instant::now();
+        // A program that was crashing may have done so again before the hook ran.
+        if self.last.programs.values().any(|sample| sample.restarts > 0)
+            && let Some(now) = self.observer.observe(&self.last).await
+        {
+            self.last = now;
+        }
         loop {
             let elapsed = began.elapsed();
             match self.observer.observe(&self.last).await {

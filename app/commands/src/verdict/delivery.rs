@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading};
+use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, Service};
 use wardroom_api::{ClusterView, ProgramHealth, RESTARTS_LABEL, TaskActivity};
 use wardroom_spec::enum_names;
 use wardroom_view::copies::swarm;
@@ -17,7 +17,7 @@ const NAMED_HOSTS_MAX: usize = 6;
 pub struct DeliveryStatus {
     pub verified: Vec<String>,
     /// Those of the `verified` tasks whose program was not seen running with the version, by the reason.
-    pub only_delivered: BTreeMap<&'static str, Vec<String>>,
+    pub only_delivered: BTreeMap<String, Vec<String>>,
     pub waiting: Vec<String>,
     /// The tasks on nodes that are down, for which a rotation does not wait.
     pub unreachable: Vec<String>,
@@ -57,7 +57,9 @@ impl DeliveryStatus {
         let service = view.service_named(wardroom_api::service_of(&file.task_name));
         if service.is_some_and(swarm::is_sync_service) {
             self.sync_tasks += 1;
-        } else if let Some(reason) = why_only_delivered(view, file) {
+        } else if let Some(reason) =
+            units_left_behind(view, service, file).or_else(|| why_only_delivered(view, file).map(str::to_owned))
+        {
             self.only_delivered
                 .entry(reason)
                 .or_default()
@@ -129,6 +131,11 @@ impl DeliveryStatus {
         }
         format!("waiting for {}", self.waiting.join(", "))
     }
+}
+
+fn units_left_behind(view: &ClusterView, service: Option<&Service>, file: &FileRecord) -> Option<String> {
+    let units = Vec::from_iter(copies::reads::units_left_behind(view, service?.spec.as_ref()?, file)).join(", ");
+    (!units.is_empty()).then(|| format!("{units} may keep the old value until you restart it"))
 }
 
 /// Says why it is unknown whether a program works with the file, for the programs that wardroom does not restart.

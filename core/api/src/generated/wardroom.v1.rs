@@ -1674,6 +1674,9 @@ pub struct MemoryCopy {
     pub location: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
     pub ends_with_task: bool,
+    /// the systemd services among the programs
+    #[prost(string, repeated, tag = "3")]
+    pub units: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// A copy of a value whose erasure no worker will confirm. Its record outlives the task, the node and the secret.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -190,8 +190,11 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
     let is_unconfirmed = file_record.state == FileRecordState::Unconfirmed;
     let copy = is_unconfirmed.then(|| unconfirmed_copy_to_proto(state, key));
     let memory = if file_record.is_live() { None } else { state.memory_copy(key) };
-    let memory =
-        memory.map(|copy| v1::MemoryCopy { location: copy.location(), ends_with_task: copy.readers == Readers::Task });
+    let memory = memory.map(|copy| v1::MemoryCopy {
+        location: copy.location(),
+        ends_with_task: copy.readers == Readers::Task,
+        units: copy.programs.iter().filter(|name| name.ends_with(".service")).cloned().collect(),
+    });
     copy_fields!(file_record => v1::FileRecord [since_ms verified message erasure_pending] {
         node_id: key.node.to_string(),
         task_id: key.task.to_string(),

@@ -32,6 +32,7 @@ pub(super) fn add_findings(
     findings: &mut Findings,
 ) {
     let Some(spec) = &service.spec else { return };
+    report_units_left_behind(view, service, tasks, findings);
     let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
     let time_to_reread_ms = monitor_ms.max(MIN_TIME_TO_REREAD_MS);
 
@@ -62,6 +63,28 @@ pub(super) fn add_findings(
             .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
             .why(format!("{} read it {when}", Vec::from_iter(task_names).join(", ")))
             .command(reads::reread_command(spec, secret));
+    }
+}
+
+fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
+    let Some(spec) = service.spec.as_ref().filter(|spec| spec.reload_hook().is_some()) else { return };
+    let mut hosts: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
+    for task in tasks.iter().filter(|task| task.state() == TaskState::Running) {
+        let files = task.files.iter().filter(|file| !rotations::is_secret_rotating(view, &file.secret_id));
+        for file in files.filter_map(|file| secrets::file_record(view, task, file)) {
+            for unit in reads::units_left_behind(view, spec, file) {
+                hosts.entry((&file.secret_name, unit)).or_default().insert(view.hostname(&task.node_id));
+            }
+        }
+    }
+    for ((secret, unit), hosts) in hosts {
+        let (name, hosts) = (&spec.name, Vec::from_iter(hosts).join(", "));
+        let what = format!("unit {unit} on {hosts} may still use an earlier value of {secret}");
+        let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/{unit}"));
+        findings
+            .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
+            .why(format!("restart it, and add it to the hook of service {name}"))
+            .command("wardroom help machines");
     }
 }
 

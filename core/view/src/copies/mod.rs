@@ -42,7 +42,7 @@ mod erasure;
 #[cfg(test)]
 mod erasure_tests;
 pub mod old_values;
-pub(crate) mod reads;
+pub mod reads;
 pub mod swarm;
 
 use std::collections::BTreeSet;

@@ -1,10 +1,10 @@
 //! Finds the version of a secret that a task's program has read most recently.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::ClusterView;
 use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, ServiceSpec, Task};
+use wardroom_api::{ClusterView, service_of};
 
 use crate::secrets;
 
@@ -43,6 +43,29 @@ pub(crate) fn reread_command(spec: &ServiceSpec, secret_name: &str) -> String {
         Executor::Files => format!("wardroom secret holders {secret_name}"),
         _ => format!("wardroom service update --force {}", spec.name),
     }
+}
+
+/// The units that may still have an earlier value of this file, because the service's hook names only other units.
+pub fn units_left_behind<'a>(view: &'a ClusterView, spec: &ServiceSpec, file: &'a FileRecord) -> BTreeSet<&'a str> {
+    /// These only start other programs, which read the file anew each time.
+    const SCHEDULERS: [&str; 3] = ["cron", "crond", "atd"];
+    let Some(hook) = spec.reload_hook() else { return BTreeSet::new() };
+    let named: Vec<&str> = hook
+        .restarted_units()
+        .iter()
+        .chain(hook.reloaded_units())
+        .map(|unit| unit.trim_end_matches(".service"))
+        .collect();
+    let value_of = |number| Some(view.secrets.get(&file.secret_id)?.version(number)?.first_with_value());
+    let earlier = view.file_records_of_secret(&file.secret_id).filter(|old| {
+        old.node_id == file.node_id
+            && service_of(&old.task_name) == spec.name
+            && old.version != file.version
+            && value_of(old.version).is_none_or(|value| Some(value) != value_of(file.version))
+    });
+    let units = earlier.filter_map(|old| old.memory.as_ref()).flat_map(|copy| &copy.units);
+    let units = units.map(|unit| unit.trim_end_matches(".service"));
+    units.filter(|unit| !named.is_empty() && !named.contains(unit) && !SCHEDULERS.contains(unit)).collect()
 }
 
 #[cfg(test)]
