@@ -140,7 +140,7 @@ impl HostPrograms {
             let state = UnitState::of(unit).await;
             match state.as_ref().map(UnitState::phase) {
                 Some(Phase::Running) if state.as_ref().is_some_and(UnitState::is_recovering) => {
-                    to_restart.push(unit.clone())
+                    to_restart.push(unit.clone());
                 }
                 Some(Phase::Running | Phase::Finished) | None => to_reload.push(unit.clone()),
                 // A unit that a bad value has crashed cannot be reloaded, and one that is bound to the files has

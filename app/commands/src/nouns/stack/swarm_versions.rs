@@ -65,7 +65,7 @@ pub async fn choose(stack: &Stack, values: &[Option<v1::Value>], session: &mut S
             (None, _) => choose_external(definition, stack, &existing_secrets, &mut |text| session.output.note(text))?,
             (Some(value), Some(secret)) => {
                 let comparison = compare::compare(secret, Some(value), is_used, session).await?;
-                // Docker's client records the deployed version by replacing its labels, but only under one of its names.
+                // Docker's client records the deployed version by replacing its labels, but under only one name.
                 let names = secret.versions.iter().filter(|version| version.number == secret.current).count();
                 if matches!(comparison, Comparison::Current) && names > 1 {
                     choices.caught_up.push((secret.name.clone(), secret.current));
