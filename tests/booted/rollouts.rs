@@ -57,3 +57,26 @@ pub(crate) fn a_process_that_is_down_does_not_block_its_repair(m1: &Machine) {
     assert!(m1.ok("printf good-3 | wardroom secret rotate picky - --yes").contains("(stopped)"));
     m1.ok("wardroom service rm picky; wardroom secret rm picky");
 }
+
+pub(crate) fn a_health_check_catches_a_program_that_stays_up(machines: &[Machine; 3]) {
+    let [m1, ..] = machines;
+    let unit = "[Service]\nRuntimeDirectory=stuck\nLoadCredential=key:/run/wardroom/files/stuck/stuck
+ExecStart=sh -c 'if grep -q good %d/key; then : >/run/stuck/ok; else echo %H >>/srv/shared/stuck.log; fi; sleep 9999'";
+    for machine in machines {
+        machine.write("/etc/systemd/system/stuck.service", unit);
+    }
+    m1.ok("printf good-1 | wardroom secret create stuck -");
+    let create = "wardroom service create --name stuck --executor files --mode global --secret stuck \
+                  --update-monitor 1s --health-cmd 'ls /run/stuck/ok' --health-interval 1s";
+    m1.run(create).refused(1, &["needs a reload hook"]);
+    m1.ok(&format!("{create} --restart-unit stuck"));
+    m1.run("printf bad-2 | wardroom secret rotate stuck - --yes").refused(1, &["rolled back", "unhealthy: ls:"]);
+    assert_eq!(m1.ok("cat stuck.log"), "m1");
+    assert!(m1.ok("printf good-3 | wardroom secret rotate stuck - --yes").contains("verified in 3 tasks"));
+
+    m1.ok("rm /run/stuck/ok");
+    m1.wait_until("wardroom service ps --no-trunc stuck | grep unhealthy");
+    m1.ok("touch /run/stuck/ok");
+    m1.wait_until("wardroom service ls | grep 'stuck.*3/3.*running'");
+    m1.ok("wardroom service rm stuck; wardroom secret rm stuck");
+}

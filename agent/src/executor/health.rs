@@ -11,12 +11,15 @@ use tokio::time::{Instant, sleep_until};
 use wardroom_api::v1::HealthCheck;
 
 use super::process::SpawnError;
+use super::reload::CommandError;
 use super::{Exit, WorkloadEvent};
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum CheckError {
     #[error("cannot start the check: {0}")]
     Start(#[from] SpawnError),
+    #[error(transparent)]
+    OnHost(#[from] CommandError),
     #[error("no response within {0:?}")]
     Timeout(Duration),
     #[error("{}", .0.error)]
@@ -61,6 +64,10 @@ impl Checks {
             next_check_at: add_capped(now, interval),
             running: None,
         }
+    }
+
+    pub(super) fn check_at_once(&mut self) {
+        self.next_check_at = Instant::now();
     }
 
     /// Runs health checks on schedule until there is a failure or a recovery to report. This is cancel safe: the next

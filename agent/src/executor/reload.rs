@@ -74,7 +74,7 @@ pub(super) async fn notify(how: &How, job: &Job) -> Result<(), ReloadError> {
             .map_err(|source| ReloadError::Pidfile { source, hint: HiddenDirectoryHint::new(&[path]) }),
         How::Unit(unit) => systemctl("reload", std::slice::from_ref(unit), job, TIMEOUT).await,
         How::Command(ReloadCommand { words: command }) => {
-            let result = run_command(command, job, TIMEOUT).await;
+            let result = run_command(command, job, TIMEOUT, drop).await;
             // The program or any of its arguments may be a path that the daemon's unit hides.
             result.map_err(|source| ReloadError::Command { source, hint: HiddenDirectoryHint::new(command) })
         }
@@ -88,7 +88,7 @@ pub(super) async fn systemctl(
     limit: Duration,
 ) -> Result<(), ReloadError> {
     let command = [&["systemctl", verb, "--"].map(ToOwned::to_owned), units].concat();
-    let result = run_command(&command, job, limit).await;
+    let result = run_command(&command, job, limit, drop).await;
     result.map_err(|source| ReloadError::Systemctl { verb, unit: units.join(" "), source })
 }
 
@@ -143,7 +143,13 @@ impl Drop for ProcessGroup {
 }
 
 /// Runs a command of the host with the path of the task's files in its environment, and kills it after `limit`.
-async fn run_command(command: &[String], job: &Job, limit: Duration) -> Result<(), CommandError> {
+/// `on_start` gets the id of its process group.
+pub(super) async fn run_command(
+    command: &[String],
+    job: &Job,
+    limit: Duration,
+    on_start: impl FnOnce(Option<Pid>),
+) -> Result<(), CommandError> {
     let (program, args) = command.split_first().ok_or(CommandError::Empty)?;
     let mut child = host_command(program)
         .args(args)
@@ -152,6 +158,7 @@ async fn run_command(command: &[String], job: &Job, limit: Duration) -> Result<(
         .map_err(|source| CommandError::Start { program: program.clone(), source })?;
     // After a timeout or a cancellation, dropping `group` kills the command and its children.
     let mut group = ProcessGroup::led_by(&child);
+    on_start(group.leader);
 
     let completion = async {
         let stderr = read_tail(child.stderr.take()).await;

@@ -162,6 +162,9 @@ fn record_fanotify_event(event: &FanotifyEvent, tracker: &Tracker) -> bool {
     let unit = if is_on_host { Unit::of_process(pid).or_else(|| tracker.start_scripts.unit_of(pid)) } else { None };
     let opener = readers.as_ref().map_or(Opener::Unsure, |readers| identify_opener(readers, file, pid));
     let process = ProcFs::find(pid);
+    if readers.as_ref().and_then(|readers| *readers.check_group.lock()).is_some_and(|check| check.leads(pid)) {
+        return true;
+    }
     tracker.record_sighting(id, opener, Sighting { process, unit, mount: mount_id(file), ..Sighting::default() });
     readers.is_some() && tracker.record_opening(id, opener, process)
 }

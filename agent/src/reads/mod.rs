@@ -46,7 +46,7 @@ use std::time::SystemTime;
 use parking_lot::Mutex;
 use rustix::fd::BorrowedFd;
 use rustix::io::Errno;
-use rustix::process::geteuid;
+use rustix::process::{Pid, geteuid};
 use tokio::sync::Notify;
 use tokio::time::Instant;
 use wardroom_api::v1::Executor as ExecutorKind;
@@ -61,7 +61,7 @@ use self::kernel_events::Events;
 use self::memory::{Memory, Message};
 pub(crate) use self::processes::boot_id;
 pub use self::processes::process_start_time;
-use self::processes::{ProcFs, ProcessTable};
+use self::processes::{ProcFs, Process, ProcessTable};
 pub(crate) use self::survivors::mark_as_program_of;
 pub use self::units::CONTAINER_CLIENTS;
 pub(crate) use self::values_in_use::SavedReads;
@@ -257,6 +257,11 @@ impl TaskReads {
         self.readers.first_process.store(pid, Ordering::Relaxed);
     }
 
+    /// Records the process group of a health check on the host, whose reads are not those of a program.
+    pub(crate) fn set_check_group(&self, group: Option<Pid>) {
+        *self.readers.check_group.lock() = group.and_then(|pid| ProcFs::find(pid.as_raw_pid().unsigned_abs()));
+    }
+
     /// The key of `file`, if [`Self::forget_file`] is followed by a verdict from another thread.
     pub(crate) fn watched_key(&self, file: &AssignedFile) -> Option<ReceiptKey> {
         (self.event_thread().is_some() && self.readers.executor != ExecutorKind::Swarm).then(|| self.key(file))
@@ -347,6 +352,8 @@ struct Readers {
     audience: Audience,
     /// The id of the program's first process, or 0 until it is known.
     first_process: AtomicU32,
+    /// The leader of the process group of the latest health check on the host.
+    check_group: Mutex<Option<Process>>,
     /// The names of the running health checks and `exec` sessions.
     exec_sessions: Mutex<BTreeSet<String>>,
     /// Whether a health check or an `exec` has ever been seen reading the files.

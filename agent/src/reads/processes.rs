@@ -27,6 +27,13 @@ impl Process {
         }
     }
 
+    /// Whether this process runs, and `pid` is in the process group that it has started.
+    pub(super) fn leads(self, pid: u32) -> bool {
+        let stat = std::fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
+        let group = stat.rsplit_once(')').and_then(|(_, fields)| fields.split_whitespace().nth(2)?.parse().ok());
+        group == Some(self.pid) && self.is_running()
+    }
+
     pub(super) fn is_forked(self) -> bool {
         read_stat(self.pid).is_some_and(|stat| stat.is_forked)
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 use wardroom_api::v1::{TaskReport, TaskState};
-use wardroom_api::{Backoff, RESTARTS_LABEL, TaskActivity};
+use wardroom_api::{Backoff, ProgramHealth, RESTARTS_LABEL, TaskActivity};
 
 use super::adoption::{RecordKeeper, Resumed};
 use super::context::TaskContext;
@@ -190,7 +190,9 @@ impl<'a> Supervisor<'a> {
         let asks_run = self.running.asks_run_for_reload_result();
         let has_reload_hook = self.job.run.reload.is_some() || asks_run;
         let had_pending_work = must_change_files || self.pending.notification.is_some();
-        if must_change_files || (self.last_sent_report.is_none() && had_pending_work) {
+        // A trial that a restart of the worker has cut short begins again.
+        let was_on_trial = ProgramHealth::parse(&self.report.health) == ProgramHealth::Monitored;
+        if must_change_files || (self.last_sent_report.is_none() && (had_pending_work || was_on_trial)) {
             self.prepare_change(assignment, must_change_files).await;
         }
         if must_change_files && attempt == Attempt::First {

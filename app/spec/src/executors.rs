@@ -2,7 +2,7 @@
 
 use wardroom_engine::settings::Setting;
 
-/// The keys of a stack file that apply to both containers and processes, but not to a service that only writes files.
+/// The keys of a stack file that apply to both containers and processes. A files service takes only `healthcheck`.
 pub const PROGRAM_KEYS: [&str; 9] = [
     "command",
     "user",

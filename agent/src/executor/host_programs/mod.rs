@@ -2,8 +2,11 @@
 //!
 //! `observe` asks systemd, the container engine and the kernel about them. `judge` derives their health from the
 //! answers, and `watch` decides when to ask. `unit_state` reads systemd's properties, and `stopped_units` remembers why
-//! a unit is stopped. This file runs the reload hook, for the units that should run.
+//! a unit is stopped. `health_check` asks the programs themselves.
+//!
+//! This file runs the reload hook, for the units that should run.
 
+mod health_check;
 mod judge;
 mod observe;
 mod stopped_units;

@@ -8,6 +8,7 @@ use rustix::process::Pid;
 use tokio::time::{Instant, sleep};
 use wardroom_api::ProgramHealth;
 
+use super::health_check::HealthCheck;
 use super::judge::{Observation, Phase, Program, Trial};
 use super::observe::Observer;
 use super::stopped_units::StopCause;
@@ -26,16 +27,25 @@ pub(super) struct Watch {
     first: Option<Observation>,
     last: Observation,
     health: Option<ProgramHealth>,
+    health_check: HealthCheck,
 }
 
 impl Watch {
     /// Returns the changes of the programs' health. The time of the trial runs from the first poll.
     pub(super) fn start(observer: Observer, trial: Option<Trial>) -> BoxStream<'static, ProgramHealth> {
         let first = trial.as_ref().map(|trial| trial.before.clone());
-        let watch = Self { observer, trial, last: first.clone().unwrap_or_default(), first, health: None };
+        let (last, health_check) = (first.clone().unwrap_or_default(), HealthCheck::default());
+        let watch = Self { observer, trial, last, first, health: None, health_check };
         unfold(watch, async |mut watch| {
+            // What a check has said about a program that was stopped is void.
+            if matches!(watch.health, None | Some(ProgramHealth::Stopped)) {
+                watch.health_check = HealthCheck::new(&watch.observer.job);
+            }
             let health = match watch.trial.take() {
-                Some(trial) => watch.run_trial(trial).await,
+                Some(trial) => {
+                    let observed = watch.run_trial(trial).await;
+                    watch.health_check.confirm(observed).await
+                }
                 None => watch.next_change().await,
             };
             watch.health = Some(health.clone());
@@ -59,7 +69,7 @@ impl Watch {
                     let last = std::mem::replace(&mut self.last, now);
                     if let Some(health) = trial.judge(&last, &self.last, elapsed) {
                         if !health.is_failure() {
-                            self.note_stop_causes().await;
+                            note_stop_causes(&self.observer, &self.last).await;
                         }
                         return health;
                     }
@@ -73,15 +83,22 @@ impl Watch {
 
     async fn next_change(&mut self) -> ProgramHealth {
         loop {
-            match &self.health {
-                Some(ProgramHealth::Failed(_)) => sleep(FAILURE_INTERVAL).await,
-                Some(health) => {
-                    self.wait_for_event(health).await;
+            if let Some(health) = &self.health {
+                let event = async {
+                    if health.is_failure() {
+                        return sleep(FAILURE_INTERVAL).await;
+                    }
+                    wait_for_event(&self.observer, &self.last, health).await;
                     sleep(EVENT_DELAY).await;
+                };
+                tokio::select! {
+                    biased;
+                    () = event => {}
+                    () = self.health_check.next_result(), if *health != ProgramHealth::Stopped => {}
                 }
-                None => {}
             }
-            let health = self.check().await.unwrap_or(ProgramHealth::NotWatched);
+            let observed = self.check().await.unwrap_or(ProgramHealth::NotWatched);
+            let health = self.health_check.confirm(observed).await;
             if self.health.as_ref() != Some(&health) {
                 return health;
             }
@@ -92,37 +109,37 @@ impl Watch {
         let now = self.observer.observe(&self.last).await?;
         let crash = now.find_crash(self.first.get_or_insert_with(|| now.clone()), &self.last);
         self.last = now;
-        self.note_stop_causes().await;
+        note_stop_causes(&self.observer, &self.last).await;
         Some(crash.map_or_else(|| self.last.health(EVENT_DELAY), ProgramHealth::Failed))
     }
+}
 
-    /// From now on, a unit that is found stopped was stopped by an operator, unless it has already exited by itself.
-    async fn note_stop_causes(&self) {
-        let Observer { job, stopped, .. } = &self.observer;
-        for (program, sample) in &self.last.programs {
-            let Program::Unit(unit) = program else { continue };
-            let cause = match stopped.get(job, unit) {
-                _ if sample.phase != Phase::Stopped => None,
-                Some(StopCause::Change) if sample.must_run => continue,
-                Some(StopCause::Revocation(_)) => continue,
-                _ => is_disabled(unit).await.then_some(StopCause::Disabled),
-            };
-            stopped.set(job, unit, cause);
-        }
+/// From now on, a unit that is found stopped was stopped by an operator, unless it has already exited by itself.
+async fn note_stop_causes(observer: &Observer, last: &Observation) {
+    let Observer { job, stopped, .. } = observer;
+    for (program, sample) in &last.programs {
+        let Program::Unit(unit) = program else { continue };
+        let cause = match stopped.get(job, unit) {
+            _ if sample.phase != Phase::Stopped => None,
+            Some(StopCause::Change) if sample.must_run => continue,
+            Some(StopCause::Revocation(_)) => continue,
+            _ => is_disabled(unit).await.then_some(StopCause::Disabled),
+        };
+        stopped.set(job, unit, cause);
     }
+}
 
-    /// Waits until a running program exits or, if none runs, until a file is read.
-    async fn wait_for_event(&self, health: &ProgramHealth) {
-        let programs = self.last.programs.values().map(|sample| sample.pid);
-        let pids = programs.chain(self.last.oldest_reader.map(|(pid, _)| pid));
-        let pids: Vec<Pid> = pids.filter_map(|pid| Pid::from_raw(pid.try_into().ok()?)).collect();
-        let mut exits: FuturesUnordered<_> = pids.into_iter().map(wait_for_exit).collect();
-        let awaits_reader = *health != ProgramHealth::Running || exits.is_empty();
-        tokio::select! {
+/// Waits until a running program exits or, if none runs, until a file is read.
+async fn wait_for_event(observer: &Observer, last: &Observation, health: &ProgramHealth) {
+    let programs = last.programs.values().map(|sample| sample.pid);
+    let pids = programs.chain(last.oldest_reader.map(|(pid, _)| pid));
+    let pids: Vec<Pid> = pids.filter_map(|pid| Pid::from_raw(pid.try_into().ok()?)).collect();
+    let mut exits: FuturesUnordered<_> = pids.into_iter().map(wait_for_exit).collect();
+    let awaits_reader = *health != ProgramHealth::Running || exits.is_empty();
+    tokio::select! {
             biased;
             Some(()) = exits.next() => {}
-            () = self.observer.job.reads.wait_for_read(), if awaits_reader => {}
-        }
+            () = observer.job.reads.wait_for_read(), if awaits_reader => {}
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, Service};
+use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, Service, ServiceSpec};
 use wardroom_api::{ClusterView, ProgramHealth, RESTARTS_LABEL, TaskActivity};
 use wardroom_spec::enum_names;
 use wardroom_view::copies::swarm;
@@ -26,6 +26,8 @@ pub struct DeliveryStatus {
     /// Whether we only have a Docker Swarm's word for some delivery. Unlike wardroom's workers, a Docker Swarm sends no
     /// receipt that proves what a file contains.
     has_delivery_without_receipt: bool,
+    /// Whether some host program is only known not to have crashed.
+    lacks_health_check: bool,
     /// How many of the `verified` tasks only pass the version on to a Docker Swarm.
     sync_tasks: usize,
     /// If the version is synced into a Docker Swarm, maps each service of that Swarm to the number of its tasks that
@@ -66,6 +68,8 @@ impl DeliveryStatus {
                 .push(format::with_hostnames(view, &copies::location(view, file)));
         } else {
             self.hosts.insert(view.hostname(&file.node_id).to_owned());
+            self.lacks_health_check |=
+                service.and_then(|service| service.spec.as_ref()).is_some_and(ServiceSpec::has_unchecked_hook);
         }
         // A Docker Swarm sends no receipts, so its running containers are only assumed to have their files.
         self.has_delivery_without_receipt |= file.assumed;
@@ -91,7 +95,8 @@ impl DeliveryStatus {
             };
             let tasks = enum_names::count(watched, "task");
             let verb = if self.has_delivery_without_receipt { "present" } else { "verified" };
-            clauses.push(format!("{verb} in {tasks} on {hosts}"));
+            let limit = if self.lacks_health_check { " (no crash, but no health check)" } else { "" };
+            clauses.push(format!("{verb} in {tasks} on {hosts}{limit}"));
         }
         for (reason, tasks) in &self.only_delivered {
             clauses.push(format!("delivered to {} ({reason})", copies::abbreviated_list(tasks)));

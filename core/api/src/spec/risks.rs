@@ -8,6 +8,21 @@ impl ServiceSpec {
         self.run.as_ref()?.reload.as_ref()
     }
 
+    /// Whether the service reloads host programs, and cannot ask them whether they still work.
+    pub fn has_unchecked_hook(&self) -> bool {
+        let check = self.run.as_ref().and_then(|run| run.health.as_ref());
+        self.reload_hook().is_some() && check.is_none_or(|check| check.test == ["NONE"])
+    }
+
+    /// Says what the programs must do after the reload hook, apart from staying up.
+    pub fn describe_hook_check(&self) -> &'static str {
+        if self.has_unchecked_hook() {
+            "without --health-cmd, a program that hangs or rejects the value passes"
+        } else {
+            "its health check must pass"
+        }
+    }
+
     /// Whether the service's program runs once, so that a new value must not restart it.
     pub fn runs_once(&self) -> bool {
         let has_program = !matches!(self.executor(), Executor::Files | Executor::Swarm);

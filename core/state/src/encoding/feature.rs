@@ -102,6 +102,8 @@ impl Feature {
     pub const RESTORED_SWARM_COPIES: Self = Self(9);
     /// The status of a task is dated anew when its worker begins to monitor the host's programs after a change.
     pub const MONITORED_PROGRAMS: Self = Self(9);
+    /// A files service can have a health check for the programs of its hosts.
+    pub const HOST_HEALTH_CHECKS: Self = Self(9);
 
     pub fn is_in(self, format: impl Into<u32>) -> bool {
         format.into() >= u32::from(self.0)

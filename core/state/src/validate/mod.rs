@@ -124,6 +124,9 @@ pub fn signal(name: &str) -> Result<(), Refusal> {
 pub fn service_spec(spec: &ServiceSpec, format: u8) -> Result<(), Refusal> {
     service_name(&spec.name)?;
     run_spec::check(&spec.run)?;
+    if spec.run.health.is_some() && spec.run.reload.is_some() && !Feature::HOST_HEALTH_CHECKS.is_in(format) {
+        return Err(invalid("health check", "a files service can have one once all managers are upgraded"));
+    }
     // A mount on the secrets directory would hide the service's own secret files. It is allowed if the service has
     // none, so that the service can read a volume that another service fills.
     let may_hide_secrets_dir = Feature::MOUNTS_ON_SECRETS_DIR.is_in(format) && spec.grants.is_empty();

@@ -46,6 +46,10 @@ pub(super) fn check(run: &RunSpec) -> Result<(), Refusal> {
         require(grace_ms <= STOP_GRACE_MAX_MS, "stop grace period", || "it must be at most 24 hours")?;
     }
     if let Some(health_check) = &run.health {
+        // The check runs on the host, and the rules about who may do that look at the hook.
+        if run.executor == Executor::Files && run.reload.is_none() {
+            return Err(invalid("health check", "a files service needs a reload hook for it, such as --restart-unit"));
+        }
         health::check(health_check, &run.executor)?;
     }
     if let Some(reload) = &run.reload {
@@ -81,7 +85,7 @@ fn check_no_container_settings(run: &RunSpec) -> Result<(), Refusal> {
         ("init process", run.init),
         ("hostname", !run.hostname.is_empty()),
         ("container labels", !run.container_labels.is_empty()),
-        ("health check", run.health.is_some() && run.executor != Executor::Process),
+        ("health check", run.health.is_some() && run.executor.is_swarm()),
     ];
     for (part, is_set) in unsupported_settings {
         require(!is_set, part, || {

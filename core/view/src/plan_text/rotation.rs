@@ -188,7 +188,8 @@ fn effect_on_tasks(
     let update_settings = spec.update_or_default();
     let pace = describe_pace(&update_settings, running_tasks);
     if let Some(hook) = spec.reload_hook() {
-        let text = format!("{files}{pace}{}", describe_hook(view, hook, update_settings.monitor_ms, active_tasks));
+        let hook = describe_hook(view, hook, update_settings.monitor_ms, active_tasks);
+        let text = format!("{files}{pace}{hook}; {}", spec.describe_hook_check());
         return Effect { verb: "get", text, may_restart: false };
     }
     if !spec.runs_once() && grants.iter().any(|grant| grant.on_change() == OnChange::Restart) {

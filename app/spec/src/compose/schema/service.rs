@@ -310,7 +310,10 @@ fn check_executor_supports_keys(service: &Entry, executor: Executor, problems: &
         if is_container_key(key) {
             let message = format!("{subject}: `{key}` requires a container; remove either this key or `executor`");
             problems.refuse(&field.location, message);
-        } else if starts_no_program && PROGRAM_KEYS.contains(&key) {
+        } else if starts_no_program
+            && PROGRAM_KEYS.contains(&key)
+            && (executor, key) != (Executor::Files, "healthcheck")
+        {
             let executor = executor.label();
             let message =
                 format!("{subject}: `{key}` requires a program, but `executor: {executor}` does not start one");

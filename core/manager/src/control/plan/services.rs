@@ -393,14 +393,16 @@ fn add_other_settings_step(plan: &mut Plan, before: &ServiceSpec, after: &Servic
 
 /// Adds the step that says what the reload hook of `spec` does, and in which order.
 pub(super) fn add_hook_step(plan: &mut Plan, state: &State, service: &Service, spec: &ServiceSpec) {
-    let Some(hook) = wire::run_spec_to_proto(&spec.run).reload else { return };
+    let proto = wire::spec_to_proto(state, spec);
+    let Some(hook) = proto.reload_hook() else { return };
     let mut tasks = live_tasks(state, service);
     tasks.retain(|task| ProgramHealth::parse(&task.status.health) != ProgramHealth::Stopped);
     if tasks.is_empty() {
         return;
     }
     let hosts = abbreviate_list(&hostnames(state, &nodes_of(&tasks)));
-    let detail = format!("{} on {hosts}, {}", hook.describe(), describe_in_place_pace(&spec.update));
+    let pace = describe_in_place_pace(&spec.update);
+    let detail = format!("{} on {hosts}, {pace}; {}", hook.describe(), proto.describe_hook_check());
     plan.add_step(
         if hook.restarts() { PlanAction::Restart } else { PlanAction::Signal },
         service_subject(spec),

@@ -45,6 +45,27 @@ fn a_grant_that_crashes_a_unit_reaches_no_other() {
 }
 
 #[test]
+fn a_resumed_update_hands_out_the_version_that_has_repaired_a_unit() {
+    let mut cluster = three_units();
+    cluster.secret("key");
+    cluster.update("web", |spec| spec.grants.push(TestCluster::grant("key", OnChange::Auto)));
+    cluster.settle();
+    let first = cluster.live_ids().remove(0);
+    cluster.report_health(&first, "unit app has exited");
+    cluster.settle_in_time();
+    cluster.rotate("key");
+    cluster.settle();
+    cluster.report_health(&first, "healthy");
+    cluster.update("web", |spec| spec.run.force += 1);
+    for _ in 0..10 {
+        cluster.settle();
+        assert!(!cluster.versions("key").contains(&1), "{:?}", cluster.versions("key"));
+        cluster.wait_ms(5_000);
+    }
+    assert_eq!(cluster.versions("key"), [2; 3]);
+}
+
+#[test]
 fn a_task_that_runs_once_is_neither_interrupted_nor_repeated() {
     for on_change in [OnChange::Auto, OnChange::Restart] {
         let mut cluster = TestCluster::with_web(Programs::ReadAtStart, 1, &[("db", on_change)], |spec| {
