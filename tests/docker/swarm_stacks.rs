@@ -104,3 +104,26 @@ fn a_deployment_restarts_tasks_only_for_a_new_value_and_reports_its_failure() {
     std::fs::write(&key, "bad").unwrap();
     deploy().refused(1, &["app_web is down while its only task restarts", "rolled back"]);
 }
+
+#[test]
+fn a_name_that_a_stack_has_created_again_may_have_any_value() {
+    let Some(swarm) = Swarm::or_skip("a stack that is removed and deployed again") else { return };
+    let dir = tempfile::tempdir().unwrap();
+    swarm.docker(&["secret", "create", "ext", &file(dir.path(), "leaked")]).ok();
+    let stack = dir.path().join("app.yml").display().to_string();
+    std::fs::write(&stack, LEAKED).unwrap();
+    let deploy = || swarm.docker(&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"]).ok();
+    let run = |line: &str| swarm.run(&line.split(' ').collect::<Vec<_>>());
+    deploy();
+    run("secret rotate app_db --generate 8 --yes").ok();
+    swarm.docker(&["service", "rm", "app_web"]).ok();
+    swarm.docker(&["secret", "rm", "app_db"]).ok();
+    deploy();
+
+    run("secret prune app_db --keep 0 --yes").ok();
+    swarm.docker(&["secret", "inspect", "app_db_v2"]).ok();
+    assert!(run("secret revoke app_db@2 --yes").ok().contains("may have the same value"));
+    run("secret prune app_db --keep 0 --yes").ok();
+    let report = run("secret exposure app_db@2").ok();
+    assert!(report.contains("(not closed)") && report.contains("rotate --erase-old app_db"), "{report}");
+}

@@ -65,7 +65,8 @@ pub fn read<'a>(
     secrets: &'a [(String, String)],
 ) -> BoxFuture<'a, Result<Vec<SecretBytes>, ReadValuesError>> {
     Box::pin(async move {
-        remove_stale_services(engine).await?;
+        let ids: Vec<String> = secrets.iter().map(|(id, _)| id.clone()).collect();
+        remove_stale_services(engine, &ids).await?;
 
         let mut random = [0; 6];
         OsRandom.fill(&mut random);
@@ -109,12 +110,13 @@ fn reader_spec(name: &str, image: &str, node_id: &str, secrets: &[(String, Strin
 }
 
 /// Removes the temporary services that were left behind when an earlier wardroom process was killed. Recent ones stay,
-/// because another process may still be using them.
-async fn remove_stale_services(engine: &Engine) -> Result<(), EngineError> {
+/// because another process may still be using them, unless they have one of `version_ids`.
+pub(crate) async fn remove_stale_services(engine: &Engine, version_ids: &[String]) -> Result<(), EngineError> {
     let services: Vec<Service> = engine.read("/services").await?;
     let stale_before_ms = engine.now_ms() - i64::try_from(2 * START_TIMEOUT.as_millis()).unwrap_or(i64::MAX);
     for service in services {
-        if service.spec.name.starts_with(NAME_PREFIX) && service.created_at.unix_ms < stale_before_ms {
+        let is_stale = service.created_at.unix_ms < stale_before_ms || service.spec.has_any_version(version_ids);
+        if service.spec.name.starts_with(NAME_PREFIX) && is_stale {
             engine.delete(&format!("/services/{}", service.id)).await?;
         }
     }

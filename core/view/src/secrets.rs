@@ -291,6 +291,20 @@ pub fn is_stored_by_docker(version: &Version) -> bool {
     version.created_at_ms > 0 && version.state() != VersionState::Destroyed
 }
 
+/// The current version on a Docker Swarm, if it was created after version `number`, and not by a rotation. A stack's
+/// file may have given it the same value.
+pub fn recreated_after<'a>(view: &'a ClusterView, secret_id: &str, number: u32) -> Option<&'a Version> {
+    let secret = view.secrets.get(secret_id)?;
+    // Once all others are deleted, the stack's version counts as the first again.
+    if number >= secret.current && secret.version(number).is_some() {
+        return None;
+    }
+    let is_on_swarm = !Capabilities::of(view).destroys_revoked_values;
+    // A rotation's value also has a versioned name.
+    let mut copies = secret.versions.iter().filter(|version| version.number == secret.current);
+    secret.current_version().filter(|_| is_on_swarm && copies.all(|version| version.name == secret.name))
+}
+
 /// When the current value expires, if that is known.
 pub fn expires_at_ms(secret: &Secret) -> Option<i64> {
     match secret.current_version()?.ends_at_ms {

@@ -11,7 +11,7 @@ use wardroom_api::v1::{AuditFilter, AuditRecord, FileRecord, FileRecordState, Ve
 use wardroom_api::{ClusterView, VersionScope};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, ErasureStatus, swarm};
-use wardroom_view::secrets::is_stored_by_docker;
+use wardroom_view::secrets::{is_stored_by_docker, recreated_after};
 use wardroom_view::{Backend, Capabilities, credentials, format};
 
 use super::keys::{self, KeyProgress};
@@ -186,6 +186,15 @@ impl<'a> Revocation<'a> {
                 Ok(_) => ", except those that were written off",
                 Err(_) => ", except any that were written off",
             };
+            if let Some(current) =
+                self.version.number().and_then(|number| recreated_after(inputs.view, self.secret_id, number))
+            {
+                return format!(
+                    "{reference}: revoked, but v{} is not from a rotation, and may have the same value; \
+                     replace it with `wardroom secret rotate --erase-old {}`",
+                    current.number, self.name
+                );
+            }
             let versions = inputs.view.secrets.get(self.secret_id).map(|secret| &secret.versions[..]);
             let is_stored = |version: &Version| {
                 self.version.number().is_none_or(|number| number == version.number) && is_stored_by_docker(version)

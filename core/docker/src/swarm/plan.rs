@@ -201,14 +201,11 @@ pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, 
     let base_name = display_name(&secret.name);
     let is_base = |version: &Version| version.docker.spec.name == base_name;
     let renews_base = erases_old && (erased.iter().copied().any(is_base) || !secret.stored_versions().any(is_base));
-    let (_, new_name) = first_free_version(docker, secret, secret.next_number());
+
     let stack_warning = if renews_base {
         format!("keeps the new value if the stack names {base_name} as `external`, and fails if its `file` is outdated")
     } else {
-        format!(
-            "restores the old version; to keep the new one, rotate with --erase-old, or write `external: true` and \
-             `name: {new_name}` in the stack file"
-        )
+        "restores the old version; to keep the new one, rotate with --erase-old".to_owned()
     };
     let detail = "with the new version in the same files; a deployment meanwhile can stop them all";
     let mut change =
@@ -231,6 +228,10 @@ pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, 
     change.services = rotated_services(docker, secret);
     for service in change.services.iter().filter_map(|entry| docker.service(&entry.id)) {
         change.plan.checks.extend(deployments::rotation_warning(docker, service).map(warning));
+        if erases_old && service.spec.mode.replicas() == Some(0) {
+            let text = "has no task to test the new value before the old one is deleted";
+            change.plan.checks.push(warning(format!("{}: {text}", service.spec.name)));
+        }
     }
 
     if let Some(owner) = secret.owner() {

@@ -5,6 +5,7 @@ use wardroom_api::v1::{self, PlanAction};
 
 use super::plan::services_using;
 use super::{CallResult, Swarm};
+use crate::names::SECRET_LABEL;
 use crate::snapshot::SwarmSnapshot;
 use crate::snapshot::versions::{Version, VersionedSecret};
 
@@ -137,6 +138,12 @@ fn why_still_needed(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version:
     }
     if let Some(service) = services_using(snapshot, std::slice::from_ref(id)).first() {
         return Some(format!("service {service} uses it"));
+    }
+    let is_ours = |version: &&Version| version.labels().contains_key(SECRET_LABEL) && version.has_taken_effect();
+    if !version.is_revoked()
+        && secret.stored_versions().filter(is_ours).last().is_some_and(|last| last.docker.id == *id)
+    {
+        return Some(format!("it may be the newest value, since {} was created again without wardroom", secret.name));
     }
     // A revoked version is not kept for rollbacks, because no service may return to it.
     if !version.is_revoked()

@@ -13,7 +13,7 @@ use crate::objects::{FileChange, change_files};
 use crate::rotation_journal::{Journal, Phase, RotatedService};
 use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::VersionedSecret;
-use crate::{jobs, rotation, tombstones};
+use crate::{jobs, read_values, rotation, tombstones};
 
 impl Swarm {
     /// Removes one version, or all versions, from the services and marks them as revoked. Deletes their values if it
@@ -42,6 +42,7 @@ impl Swarm {
                 self.end_rotation_for_revocation(&secret).await?;
             }
             self.remove_from_services(&snapshot.docker, &change.services, &version_ids).await?;
+            read_values::remove_stale_services(&self.engine, &version_ids).await?;
             self.mark_as_revoked(&to_revoke).await?;
             // Delete no more than the plan has said.
             let planned = tombstones::deletable(&snapshot.docker, &secret, &version_ids);

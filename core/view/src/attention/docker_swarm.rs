@@ -80,10 +80,8 @@ fn report_base_name(view: &ClusterView, secret: &Secret, findings: &mut Findings
     let name = &secret.name;
     let rotation = view.rotation_of_secret(&secret.id).filter(|last| last.phase() == RotationPhase::Done);
     let base = secret.versions.iter().find(|version| version.name == *name && secrets::is_stored_by_docker(version));
-    let has_lost_base = rotation.is_some_and(|rotation| {
-        (rotation.erases_old && !rotation.message.is_empty())
-            || secret.versions.iter().any(|version| version.name == *name)
-    });
+    let has_lost_base = rotation
+        .is_some_and(|rotation| rotation.erases_old || secret.versions.iter().any(|version| version.name == *name));
     let (severity, what, why) = match (base, rotation) {
         (Some(base), _) if base.may_be_revoked && base.number == secret.current => (
             Severity::Failure,

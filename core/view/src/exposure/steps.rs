@@ -139,12 +139,25 @@ pub(super) fn steps_to_close(view: &ClusterView, secret: &Secret, leak: &Exposur
     }
     steps.push(destroy_stored_value_step(view, secret, leak));
     steps.push(erase_copies_step(view, secret, leak));
+    if let Some(current) = leak.versions.iter().find_map(|number| secrets::recreated_after(view, &secret.id, *number))
+        && !is_leaked_value_current(secret, leak)
+    {
+        let detail = format!("v{} is not from a rotation, and may have the same value", current.number);
+        for step in steps.iter_mut().filter(|step| step.is_done()) {
+            *step = Step::unknown(step.goal, detail.clone());
+        }
+        (steps[0].command, steps[0].is_rotation) = (rotation_command(secret), true);
+    }
     steps.extend(other_secrets_step(view, secret, leak));
     steps.extend(credential_steps::withdrawal_steps(view, secret, &leak.credentials));
     if let Some(warning) = credentials::unmanaged_warning(secret, |number| leak.versions.contains(&number)) {
         steps.push(Step::unknown(Goal::Withdrawn, warning));
     }
     steps
+}
+
+fn rotation_command(secret: &Secret) -> String {
+    format!("wardroom secret rotate --erase-old {}", secret.name)
 }
 
 fn is_leaked_value_current(secret: &Secret, leak: &Exposure) -> bool {
@@ -168,7 +181,7 @@ fn replace_value_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> S
         return Step::done(goal, detail.to_owned());
     };
     if is_leaked_value_current(secret, leak) {
-        let command = format!("wardroom secret rotate --erase-old {}", secret.name);
+        let command = rotation_command(secret);
         let detail = format!("new tasks still receive it as v{}", current.number);
         return Step { command, is_rotation: true, ..Step::pending(goal, detail) };
     }
