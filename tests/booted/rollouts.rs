@@ -19,11 +19,20 @@ pub(crate) fn a_unit_is_restarted_on_one_machine_at_a_time_and_watched(machines:
     let rotate = |value| m1.run(&format!(": >rolled.log; printf {value} | wardroom secret rotate rolled_key - --yes"));
     let states = || machines.each_ref().map(|machine| machine.ok("systemctl show -P ActiveState rolled"));
 
+    for (unit, dependency) in [("proxy", "BindsTo=rolled"), ("edge", "PartOf=proxy"), ("idle", "Requires=rolled")] {
+        let text = format!("[Unit]\n{dependency}.service\n[Service]\nExecStart=sleep 9999\n");
+        m1.write(&format!("/etc/systemd/system/{unit}.service"), &text);
+    }
+    m1.ok("systemctl start proxy edge");
+    let dependents = || m1.ok("systemctl show -P ActiveState proxy edge idle | xargs");
+
     assert!(rotate("good-2").ok().contains("verified in 3 tasks"));
     assert_eq!(m1.ok("xargs <rolled.log"), "down m1 up m1 down m2 up m2 down w1 up w1");
     rotate("bad-3").refused(1, &["rolled back", "unit rolled has exited"]);
     assert_eq!(m1.ok("sort -u rolled.log | xargs"), "down m1 up m1");
     assert_eq!(states(), ["active"; 3]);
+    assert_eq!(dependents(), "active active inactive");
+    m1.ok("systemctl stop edge");
 
     m1.ok("cp /etc/systemd/system/rolled.service /etc/systemd/system/forgotten.service; systemctl start forgotten");
     m2.ok("systemctl stop rolled");
@@ -39,6 +48,7 @@ pub(crate) fn a_unit_is_restarted_on_one_machine_at_a_time_and_watched(machines:
     m1.ok("wardroom service update --secret-rm extra rolled");
     m1.ok("wardroom service update --secret-add rolled_key rolled");
     assert_eq!(states(), ["active", "active", "inactive"]);
+    assert_eq!(dependents(), "active inactive inactive");
     m1.ok("wardroom service rm rolled; wardroom secret rm rolled_key extra");
 }
 
@@ -68,7 +78,7 @@ ExecStart=sh -c 'if grep -q good %d/key; then : >/run/stuck/ok; else echo %H >>/
     m1.ok("printf good-1 | wardroom secret create stuck -");
     let create = "wardroom service create --name stuck --executor files --mode global --secret stuck \
                   --update-monitor 1s --health-cmd 'ls /run/stuck/ok' --health-interval 1s";
-    m1.run(create).refused(1, &["needs a reload hook"]);
+    m1.run(create).refused(2, &["needs a reload hook"]);
     m1.ok(&format!("{create} --restart-unit stuck"));
     m1.run("printf bad-2 | wardroom secret rotate stuck - --yes").refused(1, &["rolled back", "unhealthy: ls:"]);
     assert_eq!(m1.ok("cat stuck.log"), "m1");

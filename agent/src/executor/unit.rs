@@ -43,11 +43,12 @@ pub(super) async fn stop(unit: &str, job: &Job) -> Result<(), ReloadError> {
     }
 }
 
-pub(super) async fn restart(units: &[String], job: &Job) -> Result<(), ReloadError> {
+/// `verb` is `start` or `restart`.
+pub(super) async fn start(verb: &'static str, units: &[String], job: &Job) -> Result<(), ReloadError> {
     // Reset the count of starts, because systemd refuses the sixth start within ten seconds. This fails harmlessly for
     // a unit that has never started.
     let _ = systemctl("reset-failed", units, job, TIMEOUT).await;
-    systemctl("restart", units, job, TIMEOUT).await
+    systemctl(verb, units, job, TIMEOUT).await
 }
 
 /// Whether the unit is running, or systemd does not answer in time. On a machine without systemd, no unit is running.

@@ -158,13 +158,38 @@ impl HostReaders {
     }
 }
 
-/// The id and the age of the oldest process that `server` has forked while it started.
-pub(crate) fn oldest_worker(server: u32) -> Option<(u32, Duration)> {
-    const START: Ticks = 3_000;
-    let children = std::fs::read_to_string(format!("/proc/{server}/task/{server}/children")).ok()?;
-    let server = ProcFs::find(server)?;
-    let children = children.split_whitespace().filter_map(|pid| ProcFs::find(pid.parse().ok()?));
-    oldest(children.filter(|child| child.started < server.started + START && child.is_forked()))
+/// The running child processes of a server.
+pub(crate) struct Children {
+    all: Vec<Process>,
+    /// Later children may each serve only one connection.
+    start_ends_at: Ticks,
+}
+
+impl Children {
+    pub(crate) fn of(server: u32) -> Option<Self> {
+        const START: Ticks = 3_000;
+        let mut all = Vec::new();
+        for thread in std::fs::read_dir(format!("/proc/{server}/task")).ok()?.flatten() {
+            let pids = std::fs::read_to_string(thread.path().join("children")).unwrap_or_default();
+            all.extend(pids.split_whitespace().filter_map(|pid| ProcFs::find(pid.parse().ok()?)));
+        }
+        Some(Self { all, start_ends_at: ProcFs::find(server)?.started + START })
+    }
+
+    pub(crate) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    /// The id and the age of the oldest process that the server has forked while it started.
+    pub(crate) fn oldest_worker(&self) -> Option<(u32, Duration)> {
+        oldest(self.all.iter().copied().filter(|child| child.started < self.start_ends_at && child.is_forked()))
+    }
+
+    /// The age of the oldest child that belongs to the server itself: it has started with it, or it is `reader`.
+    pub(crate) fn oldest_part(&self, reader: Option<u32>) -> Option<Duration> {
+        let parts = self.all.iter().filter(|child| child.started < self.start_ends_at || Some(child.pid) == reader);
+        oldest(parts.copied()).map(|(_, age)| age)
+    }
 }
 
 pub(crate) fn process_age(pid: u32) -> Option<Duration> {
@@ -202,7 +227,7 @@ impl Sighting {
                 self.units_with_environment_file(file, service).filter(|_| process.pid == 1)
             }
             (None, None) => match file {
-                FileId::Inode { device, .. } => self.units_with_mount(device, written_at),
+                FileId::Inode { device, .. } => self.units_with_mount(device, service, written_at),
                 FileId::Watch(_) => None,
             },
             (_, Some(unit)) if unit.starts_containers() => None,
@@ -242,7 +267,7 @@ impl Sighting {
 
     /// Finds the container or unit of a reader that has exited, if it has used a mount that the host does not have. The
     /// result is empty if all processes with that mount have ended.
-    fn units_with_mount(&self, device: u64, written_at: Ticks) -> Option<BTreeSet<Unit>> {
+    fn units_with_mount(&self, device: u64, service: &str, written_at: Ticks) -> Option<BTreeSet<Unit>> {
         // The kernel reuses the id of a mount at once, so compare its file system too.
         let (id, device) = (self.mount?.to_string(), format!("{}:{}", major(device), minor(device)));
         let is_the_mount = |line: &&str| line.split(' ').next() == Some(&id) && line.split(' ').nth(2) == Some(&device);
@@ -261,7 +286,10 @@ impl Sighting {
         if !is_container_mount {
             for (unit, started) in unit_start_times() {
                 let directory = format!(" /run/credentials/{} ", unit.name().replace('\\', "\\134"));
-                if started + UNIT_START >= written_at && host_mounts.contains(&directory) {
+                if started + UNIT_START >= written_at
+                    && host_mounts.contains(&directory)
+                    && unit.may_load_credential_of(service)
+                {
                     units.insert(unit);
                 }
             }

@@ -56,7 +56,7 @@ use self::container_settings::ContainerSearch;
 pub use self::entry::Audience;
 use self::entry::MemoryCallback;
 use self::event_thread::EventThread;
-pub(crate) use self::holders::{HostReaders, oldest_worker, process_age};
+pub(crate) use self::holders::{Children, HostReaders, process_age};
 use self::kernel_events::Events;
 use self::memory::{Memory, Message};
 pub(crate) use self::processes::boot_id;

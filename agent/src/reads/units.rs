@@ -68,6 +68,17 @@ impl Unit {
         answers[self]
     }
 
+    /// It may, unless all its credentials come from the files of other services. Any other path could be a link.
+    pub(super) fn may_load_credential_of(&self, service: &str) -> bool {
+        let definition = systemctl(&["cat", "--", &self.name()]);
+        let is_of_other_service = |line: &&str| {
+            let directory = line.split_once(":/run/wardroom/files/").and_then(|(_, path)| path.split_once('/'));
+            directory.is_some_and(|(name, _)| name != service && !name.contains('%'))
+        };
+        let settings: Vec<&str> = definition.lines().filter(|line| line.contains("Credential")).collect();
+        settings.is_empty() || !settings.iter().all(is_of_other_service)
+    }
+
     pub(super) fn is_service(&self) -> bool {
         self.directory.extension().is_some_and(|kind| kind == "service")
     }
@@ -115,9 +126,13 @@ pub(super) fn environment_files() -> Vec<EnvironmentFile> {
 
 /// The properties of the units that match `pattern`, with an empty line between two units.
 fn ask_systemd(pattern: &str) -> String {
-    let mut show = Command::new("systemctl");
-    show.args(["show", "--all", "--property=ControlGroup,EnvironmentFiles,ExecStart", "--", pattern]);
-    show.stdin(Stdio::null())
+    systemctl(&["show", "--all", "--property=ControlGroup,EnvironmentFiles,ExecStart", "--", pattern])
+}
+
+fn systemctl(arguments: &[&str]) -> String {
+    Command::new("systemctl")
+        .args(arguments)
+        .stdin(Stdio::null())
         .output()
         .map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
         .unwrap_or_default()

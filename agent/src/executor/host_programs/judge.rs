@@ -60,6 +60,8 @@ pub(super) struct Observation {
     pub(super) oldest_reader: Option<(u32, Duration)>,
     /// The same for the workers that each program has forked at its start.
     pub(super) oldest_workers: BTreeMap<Program, (u32, Duration)>,
+    /// The programs that have child processes, with the age of the oldest one that is a part of the program.
+    pub(super) parents: BTreeMap<Program, Option<Duration>>,
 }
 
 /// The workers of a program, or for `None` the readers of the files.
@@ -172,11 +174,18 @@ impl Trial {
         let is_starting = now
             .oldest_processes()
             .any(|(group, (_, age))| age < self.monitor && (!was_replaced(&group) || health != ProgramHealth::Running));
-        let may_recover = keeps_exiting || is_starting || (is_gone && health == ProgramHealth::NotWatched);
+        let childless = self.before.parents.iter().find(|(program, age)| {
+            let is_running = now.programs.get(program).is_some_and(|sample| sample.phase == Phase::Running);
+            is_running && **age >= Some(self.monitor) && !now.parents.contains_key(program)
+        });
+        let may_recover =
+            keeps_exiting || childless.is_some() || is_starting || (is_gone && health == ProgramHealth::NotWatched);
         if may_recover && elapsed < self.time_limit() {
             None
         } else if keeps_exiting {
             Some(ProgramHealth::Failed("the program's processes keep exiting within the monitor time".to_owned()))
+        } else if let Some((program, _)) = childless {
+            Some(ProgramHealth::Failed(format!("{program} has no workers; if that is normal, add --health-cmd")))
         } else if is_gone {
             Some(ProgramHealth::Failed("the program that has read the files has exited".to_owned()))
         } else {
@@ -224,6 +233,16 @@ mod tests {
         assert_eq!(trial(web(Running), |_| failed()), "0 container web fails");
         assert_eq!(trial(web(Running), |_| web(Stopped)), "5 the program that has read the files has exited");
         assert_eq!(trial(failed(), |_| failed()), "5 ");
+    }
+
+    #[test]
+    fn a_server_that_had_workers_must_get_some() {
+        let alone = || one(Program::Unit("app".into()), Running, 0);
+        let parent = |age| Observation { parents: [(Program::Unit("app".into()), age)].into(), ..alone() };
+        let old = Some(Duration::from_secs(60));
+        assert!(trial(parent(old), |_| alone()).starts_with("20 unit app has no workers"));
+        assert_eq!(trial(parent(old), |at| if at < 9 { alone() } else { parent(None) }), "9 healthy");
+        assert_eq!(trial(parent(None), |_| alone()), "5 healthy");
     }
 
     #[test]

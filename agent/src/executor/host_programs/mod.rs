@@ -27,7 +27,7 @@ use self::judge::{Group, Phase};
 use self::observe::{Observer, hook_units};
 use self::stopped_units::StopCause;
 pub(crate) use self::stopped_units::StoppedUnits;
-use self::unit_state::UnitState;
+use self::unit_state::{UnitState, active_dependents};
 use self::watch::Watch;
 use super::reload::{self, ReloadError};
 use super::{FileChange, Job, unit};
@@ -69,7 +69,7 @@ impl HostPrograms {
         health
     }
 
-    /// Finds the units that an operator has stopped. Call it before the worker stops any.
+    /// Finds the units that an operator has stopped, and those that depend on others. Call it before stopping any.
     pub(super) async fn note_stopped_units(&self) {
         let Observer { job, stopped, .. } = &self.observer;
         for unit in hook_units(job) {
@@ -79,6 +79,11 @@ impl HostPrograms {
                 _ => StopCause::Change,
             };
             stopped.set(job, unit, cause);
+            if cause == StopCause::Change {
+                for dependent in active_dependents(unit).await {
+                    stopped.add_dependent(job, unit, &dependent);
+                }
+            }
         }
     }
 
@@ -128,6 +133,20 @@ impl HostPrograms {
         result
     }
 
+    async fn start_dependents(&self, units: &[String], job: &Job) -> Result<(), ReloadError> {
+        let stopped = &self.observer.stopped;
+        let mut to_start = Vec::new();
+        for unit in units {
+            for dependent in stopped.dependents(job, unit) {
+                let exists = UnitState::of(&dependent).await.is_some_and(|state| state.get("LoadState") == "loaded");
+                if exists && !stopped.is_revoked(&dependent) {
+                    to_start.push(dependent);
+                }
+            }
+        }
+        if to_start.is_empty() { Ok(()) } else { unit::start("start", &to_start, job).await }
+    }
+
     async fn reload(&self, job: &Job) -> Result<(), ReloadError> {
         let Some(hook) = &job.run.reload else { return Ok(()) };
         if self.observer.has_stopped_process && self.observer.lacks_process() {
@@ -171,7 +190,8 @@ impl HostPrograms {
             stopped.set(job, unit, StopCause::Change);
         }
         if !to_restart.is_empty() {
-            unit::restart(&to_restart, job).await?;
+            unit::start("restart", &to_restart, job).await?;
+            self.start_dependents(&to_restart, job).await?;
         }
         if !to_reload.is_empty() {
             reload::systemctl("reload", &to_reload, job, reload::TIMEOUT).await?;

@@ -12,9 +12,10 @@ use wardroom_engine::{Engine, EngineError};
 use super::judge::{Observation, Phase, Program, Sample, Trial};
 use super::stopped_units::StoppedUnits;
 use super::unit_state::{UnitState, ask_systemd};
+use crate::executor::health::command_of;
 use crate::executor::reload::parse_pidfile;
 use crate::executor::{FileChange, Job};
-use crate::reads::{oldest_worker, process_start_time};
+use crate::reads::{Children, process_start_time};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The exit codes of containers that SIGKILL or SIGTERM has stopped.
@@ -55,7 +56,11 @@ impl Observer {
         if change.is_revocation && change.count_before > Some(change.count_after) {
             return None;
         }
-        let before = self.observe(&Observation::default()).await.unwrap_or_default();
+        let mut before = self.observe(&Observation::default()).await.unwrap_or_default();
+        if self.job.run.health.as_ref().is_some_and(|health| !command_of(&health.test).is_empty()) {
+            // The check knows better whether a server without workers is dead, or only slow.
+            before.parents.clear();
+        }
         let has_hook = self.job.run.reload.is_some();
         (has_hook || before.has_running_program() || before.oldest_reader.is_some())
             .then(|| Trial::new(before, change.monitor, has_hook))
@@ -109,7 +114,9 @@ impl Observer {
             }
         }
         for (program, sample) in &found.programs {
-            found.oldest_workers.extend(oldest_worker(sample.pid).map(|worker| (program.clone(), worker)));
+            let Some(children) = Children::of(sample.pid).filter(|children| !children.is_empty()) else { continue };
+            found.oldest_workers.extend(children.oldest_worker().map(|worker| (program.clone(), worker)));
+            found.parents.insert(program.clone(), children.oldest_part(readers.oldest.map(|(pid, _)| pid)));
         }
         Ok(found)
     }

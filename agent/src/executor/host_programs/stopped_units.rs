@@ -18,11 +18,13 @@ pub(super) enum StopCause {
     Disabled,
     /// The unit stays stopped until its task has this many files again.
     Revocation(usize),
+    /// systemd stops it together with the unit that it depends on. Its name is kept as `UNIT/DEPENDENT`.
+    Dependency,
 }
 
 impl StopCause {
     fn outlives_worker(self) -> bool {
-        matches!(self, Self::Disabled | Self::Revocation(_))
+        matches!(self, Self::Disabled | Self::Revocation(_) | Self::Dependency)
     }
 }
 
@@ -45,6 +47,29 @@ impl StoppedUnits {
 
     pub(super) fn stays_stopped(&self, job: &Job, unit: &str) -> bool {
         self.get(job, unit).is_some_and(|cause| cause != StopCause::Change)
+    }
+
+    pub(super) fn add_dependent(&self, job: &Job, unit: &str, dependent: &str) {
+        self.set(job, &format!("{unit}/{dependent}"), StopCause::Dependency);
+    }
+
+    pub(super) fn dependents(&self, job: &Job, unit: &str) -> Vec<String> {
+        let prefix = key(job, unit) + "/";
+        self.causes.lock().keys().filter_map(|key| Some(key.strip_prefix(&prefix)?.to_owned())).collect()
+    }
+
+    pub(super) fn forget_dependents(&self, job: &Job, unit: &str) {
+        for dependent in self.dependents(job, unit) {
+            self.set(job, &format!("{unit}/{dependent}"), None);
+        }
+    }
+
+    /// Whether a revocation at any service keeps the unit stopped.
+    pub(super) fn is_revoked(&self, unit: &str) -> bool {
+        let suffix = format!("/{}", unit.trim_end_matches(".service"));
+        self.causes.lock().iter().any(|(key, cause)| {
+            matches!(cause, StopCause::Revocation(_)) && key.trim_end_matches(".service").ends_with(&suffix)
+        })
     }
 
     pub(super) fn set(&self, job: &Job, unit: &str, cause: impl Into<Option<StopCause>>) {

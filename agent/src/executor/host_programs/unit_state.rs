@@ -1,5 +1,6 @@
 //! Asks systemd about a unit, and interprets its answer.
 
+use std::collections::BTreeSet;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -13,6 +14,25 @@ pub(super) async fn ask_systemd(arguments: &[&str]) -> Option<String> {
     let output = host_command("systemctl").args(arguments).stdout(Stdio::piped()).output();
     let output = timeout(Duration::from_secs(10), output).await.ok()?.ok()?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// The active units that systemd stops together with `unit`. Unlike a restart, a later start does not bring them back.
+pub(super) async fn active_dependents(unit: &str) -> BTreeSet<String> {
+    let (mut found, mut to_visit) = (BTreeSet::new(), Vec::from_iter(UnitState::of(unit).await));
+    while let Some(state) = to_visit.pop() {
+        let names = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"]
+            .map(|key| state.get(key))
+            .join(" ");
+        for name in names.split_whitespace() {
+            if let Some(state) = UnitState::of(name).await
+                && matches!(state.get("ActiveState"), "active" | "reloading")
+                && found.insert(name.to_owned())
+            {
+                to_visit.push(state);
+            }
+        }
+    }
+    found
 }
 
 /// The properties of a unit, as `systemctl show` prints them.

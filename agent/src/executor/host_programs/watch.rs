@@ -119,6 +119,9 @@ async fn note_stop_causes(observer: &Observer, last: &Observation) {
     let Observer { job, stopped, .. } = observer;
     for (program, sample) in &last.programs {
         let Program::Unit(unit) = program else { continue };
+        if matches!(sample.phase, Phase::Running | Phase::Finished) {
+            stopped.forget_dependents(job, unit);
+        }
         let cause = match stopped.get(job, unit) {
             _ if sample.phase != Phase::Stopped => None,
             Some(StopCause::Change) if sample.must_run => continue,

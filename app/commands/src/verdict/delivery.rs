@@ -162,7 +162,7 @@ fn why_only_delivered(view: &ClusterView, file: &FileRecord) -> Option<&'static 
     let insertions = secrets::insertions_of_task(view, task);
     let mut copies =
         insertions.filter(|copy| copy.secret_id == file.secret_id && copy.version == file.version).chain([file]);
-    copies.all(|copy| copy.reading() == Reading::Watched).then_some("not read yet")
+    copies.all(|copy| copy.reading() == Reading::Watched).then_some("not read yet, so untested")
 }
 
 fn is_erased_or_erasing(file: &FileRecord) -> bool {

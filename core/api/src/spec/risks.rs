@@ -14,15 +14,6 @@ impl ServiceSpec {
         self.reload_hook().is_some() && check.is_none_or(|check| check.test == ["NONE"])
     }
 
-    /// Says what the programs must do after the reload hook, apart from staying up.
-    pub fn describe_hook_check(&self) -> &'static str {
-        if self.has_unchecked_hook() {
-            "without --health-cmd, a program that hangs or rejects the value passes"
-        } else {
-            "its health check must pass"
-        }
-    }
-
     /// Whether the service's program runs once, so that a new value must not restart it.
     pub fn runs_once(&self) -> bool {
         let has_program = !matches!(self.executor(), Executor::Files | Executor::Swarm);

@@ -17,7 +17,7 @@ use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState, Upda
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::placement::must_move_for_new_constraints;
-use crate::reconcile::settled::{has_health_check, has_reload_hook, is_healthy, needs_monitoring};
+use crate::reconcile::settled::{has_health_check, has_reload_hook, needs_monitoring};
 use crate::reconcile::slots::is_failed_version;
 use crate::stale_values::replace_at_ms;
 use crate::wire::runs_once;
@@ -128,10 +128,9 @@ impl<'a> RolloutQueue<'a> {
         let previous_has_failed = self.tasks().any(|task| {
             task.status.state == TaskState::Failed && has_version(task, &rotation.secret, previous_version)
         });
-        if !previous_has_failed {
-            // A host program fails without its task, and that leaves no trace once it is repaired.
-            let works = |task| has_version(task, &rotation.secret, rotation.to) && is_healthy(self.state, task);
-            return has_reload_hook(self.service) && self.live_tasks().any(works);
+        // A host program fails without its task, and that leaves no trace once it is repaired.
+        if !previous_has_failed && !has_reload_hook(self.service) {
+            return false;
         }
 
         self.tasks().any(|task| {

@@ -15,7 +15,7 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
-use crate::reconcile::settled::{has_applied_secret, is_reloading, is_running_idle, program_failure};
+use crate::reconcile::settled::{has_applied_secret, is_on_trial, is_reloading, is_running_idle, program_failure};
 use crate::reconcile::slots::is_failed_version;
 use crate::stale_values::{may_use_old_value, verified_since_ms};
 
@@ -274,8 +274,9 @@ fn has_rolled_back(queue: &RolloutQueue<'_>, rollback: &Rotation) -> bool {
     if !all_slots_filled(queue, rollback) && find_preexisting_failure(queue, rollback).is_none() {
         return false;
     }
-    // Until its reload hook has finished, a program may still use the failed version.
-    all_tasks_switched(queue, rollback) && !queue.live_tasks().any(is_reloading)
+    // Until its reload hook has finished, a program may still use the failed version. Then it has to come back.
+    all_tasks_switched(queue, rollback)
+        && !queue.live_tasks().any(|task| is_reloading(task) || is_on_trial(queue.state, task))
 }
 
 /// Whether the rollback of `rotation` still has to wait for a worker to erase a file with the failed version. Files of

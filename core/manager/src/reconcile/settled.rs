@@ -27,6 +27,10 @@ pub(crate) fn program_failure(state: &State, task: &Task) -> Option<String> {
     (has_applied_files(state, task) || (is_running_idle(task) && has_failed_file)).then_some(reason)
 }
 
+pub(crate) fn is_on_trial(state: &State, task: &Task) -> bool {
+    program_health(state, task) == ProgramHealth::Monitored
+}
+
 fn program_health(state: &State, task: &Task) -> ProgramHealth {
     match state.services().get(&task.service) {
         Some(service) if service.spec.run.executor == Executor::Files => ProgramHealth::parse(&task.status.health),
@@ -170,8 +174,8 @@ impl RolloutQueue<'_> {
         if self.only_writes_files() || state.syncs_swarm(task) {
             // Here the worker watches the secret's users itself: the host's programs, or the services of the Docker
             // Swarm. So the leader adds no monitoring period. `Some(0)` means that the task has already settled.
-            let is_monitored = program_health(state, task) == ProgramHealth::Monitored;
-            return (has_applied_secret(state, task, &rotation.secret) && !is_monitored).then_some(0);
+
+            return (has_applied_secret(state, task, &rotation.secret) && !is_on_trial(state, task)).then_some(0);
         }
 
         let monitor_ms = service.spec.update.monitor_ms;

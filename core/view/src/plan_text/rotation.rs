@@ -189,7 +189,8 @@ fn effect_on_tasks(
     let pace = describe_pace(&update_settings, running_tasks);
     if let Some(hook) = spec.reload_hook() {
         let hook = describe_hook(view, hook, update_settings.monitor_ms, active_tasks);
-        let text = format!("{files}{pace}{hook}; {}", spec.describe_hook_check());
+        let check = if spec.has_unchecked_hook() { "" } else { "; its health check must pass" };
+        let text = format!("{files}{pace}{hook}{check}");
         return Effect { verb: "get", text, may_restart: false };
     }
     if !spec.runs_once() && grants.iter().any(|grant| grant.on_change() == OnChange::Restart) {

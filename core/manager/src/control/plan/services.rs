@@ -401,8 +401,15 @@ pub(super) fn add_hook_step(plan: &mut Plan, state: &State, service: &Service, s
         return;
     }
     let hosts = abbreviate_list(&hostnames(state, &nodes_of(&tasks)));
-    let pace = describe_in_place_pace(&spec.update);
-    let detail = format!("{} on {hosts}, {pace}; {}", hook.describe(), proto.describe_hook_check());
+    let detail = format!("{} on {hosts}, {}", hook.describe(), describe_in_place_pace(&spec.update));
+    if proto.has_unchecked_hook() {
+        let (name, monitor) = (&spec.name, format_duration(spec.update.monitor_ms));
+        let text = format!(
+            "{name} has no health check: if its program hangs, rejects the value or takes over {monitor} to start, \
+             that goes unnoticed, and it can be down on all machines; add --health-cmd"
+        );
+        plan.add_check(CheckLevel::Warn, text);
+    }
     plan.add_step(
         if hook.restarts() { PlanAction::Restart } else { PlanAction::Signal },
         service_subject(spec),

@@ -34,6 +34,21 @@ fn units_get_a_version_and_lose_it_one_by_one() {
 }
 
 #[test]
+fn a_rollback_ends_once_the_unit_is_back() {
+    let mut cluster = three_units();
+    let (id, first) = (cluster.rotate("db"), cluster.live_ids().remove(0));
+    cluster.settle();
+    cluster.report_health(&first, "unit app has exited");
+    cluster.rounds();
+    cluster.run_workers();
+    for (health, phase) in [("starting", RotationPhase::RollingBack), ("healthy", RotationPhase::RolledBack)] {
+        cluster.report_health(&first, health);
+        cluster.rounds();
+        assert_eq!(cluster.phase(&id), phase);
+    }
+}
+
+#[test]
 fn a_grant_that_crashes_a_unit_reaches_no_other() {
     let mut cluster = three_units();
     cluster.secret("key");
@@ -54,6 +69,8 @@ fn a_resumed_update_hands_out_the_version_that_has_repaired_a_unit() {
     cluster.report_health(&first, "unit app has exited");
     cluster.settle_in_time();
     cluster.rotate("key");
+    cluster.rounds();
+    cluster.report_health(&first, "starting");
     cluster.settle();
     cluster.report_health(&first, "healthy");
     cluster.update("web", |spec| spec.run.force += 1);
