@@ -90,3 +90,37 @@ ExecStart=sh -c 'if grep -q good %d/key; then : >/run/stuck/ok; else echo %H >>/
     m1.wait_until("wardroom service ls | grep 'stuck.*3/3.*running'");
     m1.ok("wardroom service rm stuck; wardroom secret rm stuck");
 }
+
+pub(crate) fn a_restart_waits_for_dependent_jobs_and_watches_dependent_servers(m1: &Machine) {
+    m1.write("/etc/systemd/system/base.service", "[Service]\nExecStart=sleep 9999\n");
+    for (unit, settings) in [
+        ("report", "Type=oneshot\nExecStart=sh -c 'until rm /run/go; do sleep 0.2; done'"),
+        ("front", "ExecStart=sh -c 'test ! -e /run/broken && exec sleep 9999'"),
+    ] {
+        let text = format!("[Unit]\nRequires=base.service\n[Service]\n{settings}\n");
+        m1.write(&format!("/etc/systemd/system/{unit}.service"), &text);
+    }
+    m1.ok("wardroom secret create base --generate 16; wardroom service create --name base --executor files \
+           --constraint node.hostname==m1 --secret base --restart-unit base --update-monitor 1s");
+    let rotate = "wardroom secret rotate base --generate 16 --yes";
+    m1.ok(&format!("systemctl start front; systemctl start --no-block report; {rotate} --detach"));
+    m1.wait_until("wardroom rotation inspect base | grep 'waits for report.service'");
+    m1.ok("touch /run/go");
+    m1.wait_until("wardroom rotation inspect base | grep -iw done");
+    m1.ok("test ! -e /run/go; systemctl is-active front; touch /run/broken");
+    for _ in 0..2 {
+        m1.run(rotate).refused(1, &["rolled back", "unit front.service has exited"]);
+    }
+    m1.ok("wardroom service rm base; wardroom secret rm base");
+}
+
+pub(crate) fn a_reload_does_not_verify_variables(m1: &Machine) {
+    let unit = "[Service]\nEnvironmentFile=/run/wardroom/files/env/env\nExecStart=sleep 9999\nExecReload=true\n";
+    m1.write("/etc/systemd/system/env.service", unit);
+    m1.ok("echo 'KEY={{ secret \"env_key\" }}' | wardroom secret create --template-driver golang env -");
+    m1.ok("wardroom secret create env_key --generate 16; wardroom service create --name env --executor files \
+           --constraint node.hostname==m1 --secret env --secret env_key --reload-unit env --update-monitor 2s");
+    let result = m1.ok("systemctl start env; wardroom secret rotate env_key --generate 16 --yes");
+    assert!(result.contains("env may keep the old value") && !result.contains("verified"), "{result}");
+    m1.ok("systemctl stop env; wardroom service rm env; wardroom secret rm env env_key");
+}

@@ -232,6 +232,10 @@ impl Running for FilesTask {
         Some(self.programs.prepare_change(change).await)
     }
 
+    async fn job_at_work(&mut self) -> Option<String> {
+        self.programs.job_at_work().await
+    }
+
     fn has_unit_that_copies_files(&self) -> bool {
         !self.units_that_copy_files().is_empty()
     }

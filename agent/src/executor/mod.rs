@@ -192,6 +192,11 @@ pub trait Running: Send {
         false
     }
 
+    /// Names a job of the host that a change of the files would interrupt.
+    async fn job_at_work(&mut self) -> Option<String> {
+        None
+    }
+
     /// Waits for the next event. Can be cancelled without losing anything. Once the workload has ended, every call
     /// returns [`WorkloadEvent::Ended`].
     async fn next_event(&mut self) -> WorkloadEvent;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
+use wardroom_api::host_files::IN_VARIABLES;
 use wardroom_api::v1::MemoryReceipt;
 
 use super::Opener;
@@ -47,6 +48,9 @@ pub(super) struct Entry {
     pub(super) holders: BTreeSet<Holder>,
     /// Whether any program was seen reading this file, or one that it has replaced.
     pub(super) was_read: bool,
+    /// Whether systemd has read it for the variables of a unit.
+    #[serde(default)]
+    pub(super) has_variables: bool,
     pub(super) is_erased: bool,
     /// When this run of the worker last wrote the file. The news of an earlier erasure may arrive after that.
     #[serde(skip)]
@@ -121,8 +125,13 @@ impl Entry {
     /// Tells the managers about a change. They assume by themselves that a task has the values of its files.
     pub(super) fn report(&mut self, callback: &MemoryCallback) {
         let outlives_task = self.audience.outlives_task();
+        let survives_hook = self.has_variables && matches!(self.audience, Audience::Host { restarts_units: false, .. });
+        let name = |holder: &Holder| match &holder.scope {
+            Scope::Unit(unit) if survives_hook && unit.is_service() => holder.name() + IN_VARIABLES,
+            _ => holder.name(),
+        };
         let names: BTreeSet<String> =
-            self.holders.iter().filter(|_| self.is_erased && outlives_task).map(Holder::name).collect();
+            self.holders.iter().filter(|_| self.is_erased && outlives_task).map(name).collect();
         let mut programs = Vec::from_iter(names);
         if programs.len() > NAMED_PROGRAMS_MAX {
             let others = programs.split_off(NAMED_PROGRAMS_MAX - 1).len();

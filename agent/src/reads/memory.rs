@@ -189,6 +189,7 @@ impl Memory {
                         written_at: at,
                         holders: BTreeSet::new(),
                         was_read: false,
+                        has_variables: false,
                         is_erased: false,
                         order: Some(order),
                         reported: None,
@@ -297,6 +298,7 @@ impl Memory {
             entry.written_at = earlier.written_at.min(entry.written_at);
             entry.holders.extend(earlier.holders);
             entry.was_read |= earlier.was_read;
+            entry.has_variables |= earlier.has_variables;
         }
         entry.was_read |= entries.iter().any(|earlier| earlier.was_read);
         entries.push(entry);
@@ -340,6 +342,7 @@ impl Memory {
             let Some(position) = entries.iter().position(|entry| entry.key == *key) else { continue };
             let (earlier, [entry, ..]) = entries.split_at_mut(position) else { continue };
             entry.was_read = true;
+            entry.has_variables |= sighting.process.is_some_and(|process| process.pid == 1);
             for holder in
                 holders.get_or_insert_with(|| entry.holders_after_read(file, opener, sighting, &ProcFs::default()))
             {

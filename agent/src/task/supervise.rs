@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use wardroom_api::v1::{TaskReport, TaskState};
 use wardroom_api::{Backoff, ProgramHealth, RESTARTS_LABEL, TaskActivity};
 
@@ -20,6 +20,7 @@ use crate::executor::{Executor, ExecutorError, FileChange, Job, Running, Workloa
 /// The first pause is long enough for the previous files to be erased, which frees space. The longest pause keeps the
 /// retries cheap if the tmpfs stays full.
 const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(30));
+const JOB_POLL_INTERVAL: Duration = Duration::from_secs(2);
 
 /// How long to wait before saving the task's state again after a new process has read one of its files. The delay lets
 /// one save cover many readers.
@@ -144,6 +145,9 @@ impl<'a> Supervisor<'a> {
             let Some(assignment) = self.files.current_assignment() else {
                 return self.detach_or_stop().await;
             };
+            if attempt == Attempt::First && self.wait_for_job(&assignment).await {
+                continue;
+            }
             let is_up_to_date = self.apply_assignment(&assignment, attempt).await;
 
             let retry_at = (!is_up_to_date).then(|| Instant::now() + backoff.next_pause());
@@ -172,6 +176,21 @@ impl<'a> Supervisor<'a> {
                 return WorkloadOutcome::Ended(end);
             }
         }
+    }
+
+    /// Waits a little and returns `true` if the change would interrupt a job. A revocation or a repair does not wait.
+    async fn wait_for_job(&mut self, assignment: &AssignedTask) -> bool {
+        let is_urgent = is_revocation(assignment)
+            || self.pending.notification.is_some()
+            || ProgramHealth::parse(&self.report.health).is_failure();
+        if is_urgent || self.files.sets().is_published(&assignment.files) {
+            return false;
+        }
+        let Some(job) = self.running.job_at_work().await else { return false };
+        let error = format!("the restart waits for {job} to finish");
+        self.report_if_changed(TaskReport { error, ..self.report.clone() });
+        let _ = timeout(JOB_POLL_INTERVAL, self.files.wait_for_order()).await;
+        true
     }
 
     /// Updates the task's files to match `assignment`, notifies the workload, and reports the result.
@@ -246,7 +265,7 @@ impl<'a> Supervisor<'a> {
             count_before: must_change_files.then_some(before.len()),
             count_after: assignment.files.len(),
             count_removed: before.iter().filter(|file| !targets.contains(&file.target)).count(),
-            is_revocation: assignment.loses_revoked_file || !assignment.expired.is_empty(),
+            is_revocation: is_revocation(assignment),
             monitor: Duration::from_millis(assignment.monitor_ms),
         };
         if let Some(health) = self.running.prepare_change(change).await {
@@ -432,6 +451,10 @@ impl<'a> Supervisor<'a> {
         };
         exit.code
     }
+}
+
+fn is_revocation(assignment: &AssignedTask) -> bool {
+    assignment.loses_revoked_file || !assignment.expired.is_empty()
 }
 
 /// The report about a workload that has just started.

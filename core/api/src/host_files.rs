@@ -8,6 +8,8 @@ use crate::v1::{Ability, Node, Reload, ReloadCommand, Trial, reload};
 /// The key of the node fact (an attribute that a node reports about itself) that names the node's directory for host
 /// secrets. Each service with the `files` executor has a fixed subdirectory there.
 pub const SERVICE_PATHS_FACT: &str = "files.folder";
+/// Follows the name of a unit that has a value from `EnvironmentFile=`, which no reload replaces.
+pub const IN_VARIABLES: &str = " (in its variables)";
 /// The time limit of a reload hook. It is long enough for programs that are reloaded by a script.
 pub const RELOAD_TIMEOUT_MS: u64 = 30_000;
 /// The time limit for stopping or starting a systemd unit. It is longer than systemd's own default of 90 seconds.
@@ -133,7 +135,7 @@ impl Reload {
         words.any(|word| ["restart", "try-restart", "stop", "down", "--force-recreate"].contains(&word))
     }
 
-    /// Says what the hook does and what is watched afterwards, such as `app is restarted and watched for crashes`.
+    /// Says what the hook does and what is watched afterwards, such as `app is reloaded and watched for crashes`.
     pub fn describe(&self) -> String {
         let about = |units: &[String], verb| {
             format!(
@@ -143,7 +145,7 @@ impl Reload {
             )
         };
         match (self.restarted_units(), self.reloaded_units(), &self.how) {
-            (units @ [_, ..], ..) => about(units, "restarted"),
+            (units @ [_, ..], ..) => about(units, "restarted with any dependent units,"),
             (_, units @ [_, ..], _) => about(units, "reloaded"),
             (.., Some(reload::How::Pidfile(file))) => {
                 format!("the process of {} is signalled and watched for crashes", file.path)

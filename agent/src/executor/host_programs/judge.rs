@@ -14,7 +14,7 @@ use wardroom_api::host_files::longest_watch_ms;
 pub(super) enum Program {
     /// A unit that the reload hook names.
     Unit(String),
-    /// Any other unit that has read a file.
+    /// Any other unit that has read a file, or that was restarted because it depends on such a unit.
     Reader(String),
     Pidfile(String),
     Container(String),

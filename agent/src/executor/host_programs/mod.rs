@@ -2,10 +2,11 @@
 //!
 //! `observe` asks systemd, the container engine and the kernel about them. `judge` derives their health from the
 //! answers, and `watch` decides when to ask. `unit_state` reads systemd's properties, and `stopped_units` remembers why
-//! a unit is stopped. `health_check` asks the programs themselves.
+//! a unit is stopped. `health_check` asks the programs themselves. `dependents` has the units that depend on others.
 //!
 //! This file runs the reload hook, for the units that should run.
 
+mod dependents;
 mod health_check;
 mod judge;
 mod observe;
@@ -27,7 +28,7 @@ use self::judge::{Group, Phase};
 use self::observe::{Observer, hook_units};
 use self::stopped_units::StopCause;
 pub(crate) use self::stopped_units::StoppedUnits;
-use self::unit_state::{UnitState, active_dependents};
+use self::unit_state::UnitState;
 use self::watch::Watch;
 use super::reload::{self, ReloadError};
 use super::{FileChange, Job, unit};
@@ -80,9 +81,7 @@ impl HostPrograms {
             };
             stopped.set(job, unit, cause);
             if cause == StopCause::Change {
-                for dependent in active_dependents(unit).await {
-                    stopped.add_dependent(job, unit, &dependent);
-                }
+                dependents::note_running(job, unit, stopped).await;
             }
         }
     }
@@ -91,6 +90,8 @@ impl HostPrograms {
         let Observer { job, stopped, .. } = &self.observer;
         if change.count_before.is_some() {
             self.note_stopped_units().await;
+        } else {
+            dependents::note_enabled(job, stopped).await;
         }
         let (before, after) = (change.count_before.unwrap_or(change.count_after), change.count_after);
         for unit in hook_units(job) {
@@ -133,18 +134,9 @@ impl HostPrograms {
         result
     }
 
-    async fn start_dependents(&self, units: &[String], job: &Job) -> Result<(), ReloadError> {
-        let stopped = &self.observer.stopped;
-        let mut to_start = Vec::new();
-        for unit in units {
-            for dependent in stopped.dependents(job, unit) {
-                let exists = UnitState::of(&dependent).await.is_some_and(|state| state.get("LoadState") == "loaded");
-                if exists && !stopped.is_revoked(&dependent) {
-                    to_start.push(dependent);
-                }
-            }
-        }
-        if to_start.is_empty() { Ok(()) } else { unit::start("start", &to_start, job).await }
+    /// Names a running job that the hook would interrupt.
+    pub(super) async fn job_at_work(&self) -> Option<String> {
+        dependents::job_at_work(self.observer.job.run.reload.as_ref()?.restarted_units()).await
     }
 
     async fn reload(&self, job: &Job) -> Result<(), ReloadError> {
@@ -191,7 +183,7 @@ impl HostPrograms {
         }
         if !to_restart.is_empty() {
             unit::start("restart", &to_restart, job).await?;
-            self.start_dependents(&to_restart, job).await?;
+            dependents::start(job, &to_restart, stopped).await;
         }
         if !to_reload.is_empty() {
             reload::systemctl("reload", &to_reload, job, reload::TIMEOUT).await?;

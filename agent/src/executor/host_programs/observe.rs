@@ -80,6 +80,10 @@ impl Observer {
             _ => None,
         }));
 
+        let dependents = hook_units(job).iter().flat_map(|unit| self.stopped.dependents(job, unit));
+        let dependents: Vec<String> = dependents.filter(|unit| unit.ends_with(".service")).collect();
+        readers.units.extend(dependents.clone());
+
         for unit in hook_units(job) {
             let Some(state) = UnitState::of(unit).await else { continue };
             readers.units.remove(state.get("Id"));
@@ -98,7 +102,10 @@ impl Observer {
         }
         for unit in readers.units {
             // Units such as cron and ssh only start other programs, whose health they do not share.
-            if let Some(state) = UnitState::of(&unit).await.filter(|state| state.get("KillMode") != "process") {
+            if let Some(state) = UnitState::of(&unit)
+                .await
+                .filter(|state| state.get("KillMode") != "process" || dependents.contains(&unit))
+            {
                 found.programs.insert(Program::Reader(unit), state.sample());
             }
         }

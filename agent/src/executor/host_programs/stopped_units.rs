@@ -58,10 +58,8 @@ impl StoppedUnits {
         self.causes.lock().keys().filter_map(|key| Some(key.strip_prefix(&prefix)?.to_owned())).collect()
     }
 
-    pub(super) fn forget_dependents(&self, job: &Job, unit: &str) {
-        for dependent in self.dependents(job, unit) {
-            self.set(job, &format!("{unit}/{dependent}"), None);
-        }
+    pub(super) fn forget_dependent(&self, job: &Job, unit: &str, dependent: &str) {
+        self.set(job, &format!("{unit}/{dependent}"), None);
     }
 
     /// Whether a revocation at any service keeps the unit stopped.

@@ -1,6 +1,5 @@
 //! Asks systemd about a unit, and interprets its answer.
 
-use std::collections::BTreeSet;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -14,25 +13,6 @@ pub(super) async fn ask_systemd(arguments: &[&str]) -> Option<String> {
     let output = host_command("systemctl").args(arguments).stdout(Stdio::piped()).output();
     let output = timeout(Duration::from_secs(10), output).await.ok()?.ok()?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
-/// The active units that systemd stops together with `unit`. Unlike a restart, a later start does not bring them back.
-pub(super) async fn active_dependents(unit: &str) -> BTreeSet<String> {
-    let (mut found, mut to_visit) = (BTreeSet::new(), Vec::from_iter(UnitState::of(unit).await));
-    while let Some(state) = to_visit.pop() {
-        let names = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"]
-            .map(|key| state.get(key))
-            .join(" ");
-        for name in names.split_whitespace() {
-            if let Some(state) = UnitState::of(name).await
-                && matches!(state.get("ActiveState"), "active" | "reloading")
-                && found.insert(name.to_owned())
-            {
-                to_visit.push(state);
-            }
-        }
-    }
-    found
 }
 
 /// The properties of a unit, as `systemctl show` prints them.
@@ -57,9 +37,25 @@ impl UnitState {
         self.get(property).parse().unwrap_or(0)
     }
 
+    pub(super) fn is_up(&self) -> bool {
+        matches!(self.get("ActiveState"), "active" | "activating" | "reloading")
+    }
+
+    pub(super) fn is_job(&self) -> bool {
+        self.get("Type") == "oneshot"
+    }
+
+    pub(super) fn is_job_at_work(&self) -> bool {
+        self.is_job() && self.get("SubState").starts_with("start")
+    }
+
+    pub(super) fn is_enabled(&self) -> bool {
+        self.get("UnitFileState") == "enabled"
+    }
+
     /// Whether systemd would start the unit at boot, as soon as its files are there.
     pub(super) fn starts_with_files(&self) -> bool {
-        self.get("BindsTo").contains("wardroom-files@") && self.get("UnitFileState") == "enabled"
+        self.get("BindsTo").contains("wardroom-files@") && self.is_enabled()
     }
 
     /// Whether systemd has only just started the unit again after a crash. It may be about to crash once more.
@@ -97,7 +93,7 @@ impl UnitState {
             _ if self.was_told_to_stop() => Phase::Stopped,
             ("failed" | "deactivating", _) if self.get("Result") != "success" => failure(),
             (_, "exited") => Phase::Finished,
-            _ if self.get("Type") == "oneshot" && self.get("RemainAfterExit") == "no" => Phase::Finished,
+            _ if self.is_job() && self.get("RemainAfterExit") == "no" => Phase::Finished,
             ("inactive" | "deactivating" | "failed", _) => Phase::Stopped,
             _ => Phase::Running,
         }

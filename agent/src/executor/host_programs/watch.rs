@@ -120,7 +120,13 @@ async fn note_stop_causes(observer: &Observer, last: &Observation) {
     for (program, sample) in &last.programs {
         let Program::Unit(unit) = program else { continue };
         if matches!(sample.phase, Phase::Running | Phase::Finished) {
-            stopped.forget_dependents(job, unit);
+            // A failed dependent must fail the next change here too, before that stops it on another machine.
+            for dependent in stopped.dependents(job, unit) {
+                let sample = last.programs.get(&Program::Reader(dependent.clone()));
+                if !sample.is_some_and(|sample| matches!(sample.phase, Phase::Failed(_))) {
+                    stopped.forget_dependent(job, unit, &dependent);
+                }
+            }
         }
         let cause = match stopped.get(job, unit) {
             _ if sample.phase != Phase::Stopped => None,

@@ -105,7 +105,7 @@ impl DeliveryStatus {
             None if self.sync_tasks > 0 => clauses.push("the Docker Swarm does not store it yet".to_owned()),
             None => {}
             Some(services) if services.values().all(|tasks| *tasks == 0) => {
-                clauses.push("the Docker Swarm stores it, and none of its services uses it".to_owned());
+                clauses.push("the Docker Swarm stores it, and no task runs with it".to_owned());
             }
             Some(services) => {
                 let tasks = enum_names::count(services.values().sum::<u32>() as usize, "task");

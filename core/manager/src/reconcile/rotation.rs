@@ -156,6 +156,10 @@ fn explain_wait(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String>
     if let Some(reason) = explain_wait_for_restart(queue, rotation) {
         return Some(reason);
     }
+    if queue.service.spec.run.reload.is_some() {
+        let task = queue.live_tasks().find(|task| !task.status.error.is_empty())?;
+        return Some(format!("waits for task {}: {}", task.name, task.status.error));
+    }
     explain_wait_for_swarm(queue, rotation)
 }
 

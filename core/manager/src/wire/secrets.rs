@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_api::host_files::IN_VARIABLES;
 use wardroom_api::v1;
 use wardroom_keys::hex;
 use wardroom_state::State;
@@ -193,7 +194,12 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
     let memory = memory.map(|copy| v1::MemoryCopy {
         location: copy.location(),
         ends_with_task: copy.readers == Readers::Task,
-        units: copy.programs.iter().filter(|name| name.ends_with(".service")).cloned().collect(),
+        units: copy
+            .programs
+            .iter()
+            .filter(|name| name.trim_end_matches(IN_VARIABLES).ends_with(".service"))
+            .cloned()
+            .collect(),
     });
     copy_fields!(file_record => v1::FileRecord [since_ms verified message erasure_pending] {
         node_id: key.node.to_string(),

@@ -83,7 +83,7 @@ fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Tas
         let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/{unit}"));
         findings
             .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
-            .why(format!("restart it, and add it to the hook of service {name}"))
+            .why(format!("if it uses the secret, restart it, and name it in --restart-unit of service {name}"))
             .command("wardroom help machines");
     }
 }

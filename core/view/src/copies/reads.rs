@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_api::host_files::IN_VARIABLES;
 use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, ServiceSpec, Task};
 use wardroom_api::{ClusterView, service_of};
@@ -45,7 +46,8 @@ pub(crate) fn reread_command(spec: &ServiceSpec, secret_name: &str) -> String {
     }
 }
 
-/// The units that may still have an earlier value of this file, because the service's hook names only other units.
+/// The units that may still have an earlier value of this file, because the service's hook names only other units, or
+/// reloads one that has the value in its variables.
 pub fn units_left_behind<'a>(view: &'a ClusterView, spec: &ServiceSpec, file: &'a FileRecord) -> BTreeSet<&'a str> {
     /// These only start other programs, which read the file anew each time.
     const SCHEDULERS: [&str; 3] = ["cron", "crond", "atd"];
@@ -57,15 +59,21 @@ pub fn units_left_behind<'a>(view: &'a ClusterView, spec: &ServiceSpec, file: &'
         .map(|unit| unit.trim_end_matches(".service"))
         .collect();
     let value_of = |number| Some(view.secrets.get(&file.secret_id)?.version(number)?.first_with_value());
-    let earlier = view.file_records_of_secret(&file.secret_id).filter(|old| {
-        old.node_id == file.node_id
-            && service_of(&old.task_name) == spec.name
-            && old.version != file.version
-            && value_of(old.version).is_none_or(|value| Some(value) != value_of(file.version))
-    });
+    let earlier =
+        view.file_records_of_secret(&file.secret_id).chain(view.insertions.owned_by(&file.secret_id)).filter(|old| {
+            old.node_id == file.node_id
+                && service_of(&old.task_name) == spec.name
+                && old.version != file.version
+                && value_of(old.version).is_none_or(|value| Some(value) != value_of(file.version))
+        });
     let units = earlier.filter_map(|old| old.memory.as_ref()).flat_map(|copy| &copy.units);
-    let units = units.map(|unit| unit.trim_end_matches(".service"));
-    units.filter(|unit| !named.is_empty() && !named.contains(unit) && !SCHEDULERS.contains(unit)).collect()
+    units
+        .filter_map(|unit| {
+            let name = unit.trim_end_matches(IN_VARIABLES).trim_end_matches(".service");
+            let is_left_out = !named.is_empty() && !named.contains(&name) && !SCHEDULERS.contains(&name);
+            (is_left_out || unit.ends_with(IN_VARIABLES)).then_some(name)
+        })
+        .collect()
 }
 
 #[cfg(test)]

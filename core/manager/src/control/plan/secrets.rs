@@ -328,8 +328,9 @@ fn add_service_revocation(
     }
     if let Some(hook) = wire::spec_to_proto(state, &service.spec).reload_hook() {
         for unit in hook.restarted_units() {
+            let machines = counted(affected_tasks, "machine");
             let text =
-                format!("unit {unit} stops on {}, until it has the file again", counted(affected_tasks, "machine"));
+                format!("unit {unit} stops on {machines}, with any dependent units, until it has the file again");
             plan.add_check(CheckLevel::Warn, text);
         }
     }
