@@ -55,7 +55,7 @@ pub(super) async fn note_enabled(job: &Job, stopped: &StoppedUnits) {
     }
 }
 
-/// The trial reports a failure. As one of the hook, it would restart `units` with each retry.
+/// A failure is left to the trial. If the hook failed instead, each of its retries would restart `units`.
 pub(super) async fn start(job: &Job, units: &[String], stopped: &StoppedUnits) {
     let mut names: Vec<String> = units.iter().flat_map(|unit| stopped.dependents(job, unit)).collect();
     names.retain(|name| !stopped.is_revoked(name));

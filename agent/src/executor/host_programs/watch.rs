@@ -146,9 +146,9 @@ async fn wait_for_event(observer: &Observer, last: &Observation, health: &Progra
     let mut exits: FuturesUnordered<_> = pids.into_iter().map(wait_for_exit).collect();
     let awaits_reader = *health != ProgramHealth::Running || exits.is_empty();
     tokio::select! {
-            biased;
-            Some(()) = exits.next() => {}
-            () = observer.job.reads.wait_for_read(), if awaits_reader => {}
+        biased;
+        Some(()) = exits.next() => {}
+        () = observer.job.reads.wait_for_read(), if awaits_reader => {}
     }
 }
 

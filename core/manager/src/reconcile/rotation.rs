@@ -137,7 +137,7 @@ fn next_forward_phase(
         let reason = queues.iter().find_map(|queue| explain_wait(queue, rotation));
         (RotationPhase::Rolling, reason.unwrap_or_default())
     } else if is_verifying {
-        (RotationPhase::Verifying, String::new())
+        (RotationPhase::Verifying, queues.iter().find_map(explain_wait_for_hook).unwrap_or_default())
     } else if let Some(failure) = preexisting_failure {
         (RotationPhase::Failed, failure)
     } else {
@@ -156,11 +156,14 @@ fn explain_wait(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String>
     if let Some(reason) = explain_wait_for_restart(queue, rotation) {
         return Some(reason);
     }
-    if queue.service.spec.run.reload.is_some() {
-        let task = queue.live_tasks().find(|task| !task.status.error.is_empty())?;
-        return Some(format!("waits for task {}: {}", task.name, task.status.error));
-    }
-    explain_wait_for_swarm(queue, rotation)
+    explain_wait_for_hook(queue).or_else(|| explain_wait_for_swarm(queue, rotation))
+}
+
+/// Returns a message if a worker cannot run the service's reload hook yet.
+fn explain_wait_for_hook(queue: &RolloutQueue<'_>) -> Option<String> {
+    queue.service.spec.run.reload.as_ref()?;
+    let task = queue.live_tasks().find(|task| !task.status.error.is_empty())?;
+    Some(format!("waits for task {}: {}", task.name, task.status.error))
 }
 
 /// Returns a message if the service syncs a Docker Swarm that has not finished switching to the new version.
