@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 
-use super::observe::hook_units;
 use super::stopped_units::StoppedUnits;
 use super::unit_state::UnitState;
 use crate::executor::{Job, unit};
@@ -41,17 +40,6 @@ pub(super) async fn job_at_work(units: &[String]) -> Option<String> {
 pub(super) async fn note_running(job: &Job, unit: &str, stopped: &StoppedUnits) {
     for (name, _) in of(unit).await.iter().filter(|(_, state)| state.is_up() && !state.is_job_at_work()) {
         stopped.add_dependent(job, unit, name);
-    }
-}
-
-/// Remembers the servers that a boot would start, for the units that have stopped with the daemon.
-pub(super) async fn note_enabled(job: &Job, stopped: &StoppedUnits) {
-    for unit in hook_units(job).iter().filter(|unit| stopped.get(job, unit).is_none()) {
-        if UnitState::of(unit).await.is_some_and(|state| state.starts_with_files() && !state.is_up()) {
-            for (name, _) in of(unit).await.iter().filter(|(_, state)| state.is_enabled() && !state.is_job()) {
-                stopped.add_dependent(job, unit, name);
-            }
-        }
     }
 }
 

@@ -90,8 +90,6 @@ impl HostPrograms {
         let Observer { job, stopped, .. } = &self.observer;
         if change.count_before.is_some() {
             self.note_stopped_units().await;
-        } else {
-            dependents::note_enabled(job, stopped).await;
         }
         let (before, after) = (change.count_before.unwrap_or(change.count_after), change.count_after);
         for unit in hook_units(job) {

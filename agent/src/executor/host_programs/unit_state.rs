@@ -41,7 +41,7 @@ impl UnitState {
         matches!(self.get("ActiveState"), "active" | "activating" | "reloading")
     }
 
-    pub(super) fn is_job(&self) -> bool {
+    fn is_job(&self) -> bool {
         self.get("Type") == "oneshot"
     }
 
@@ -49,7 +49,7 @@ impl UnitState {
         self.is_job() && self.get("SubState").starts_with("start")
     }
 
-    pub(super) fn is_enabled(&self) -> bool {
+    fn is_enabled(&self) -> bool {
         self.get("UnitFileState") == "enabled"
     }
 

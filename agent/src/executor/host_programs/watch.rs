@@ -43,8 +43,8 @@ impl Watch {
             }
             let health = match watch.trial.take() {
                 Some(trial) => {
-                    let observed = watch.run_trial(trial).await;
-                    watch.health_check.confirm(observed).await
+                    let result = watch.run_trial(trial).await;
+                    watch.health_check.confirm(result).await
                 }
                 None => watch.next_change().await,
             };
