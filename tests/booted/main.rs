@@ -39,6 +39,7 @@ fn the_package_works_as_the_manual_says() {
     unix_users::monitoring_units_work(m1);
     recipes::a_unit_gets_variables(m1);
     rollouts::a_restart_waits_for_dependent_jobs_and_watches_dependent_servers(m1);
+    rollouts::a_job_of_a_timer_is_neither_interrupted_nor_started(m1);
     rollouts::a_reload_does_not_verify_variables(m1);
     rollouts::a_unit_is_restarted_on_one_machine_at_a_time_and_watched(&site.machines);
     rollouts::a_process_that_is_down_does_not_block_its_repair(m1);

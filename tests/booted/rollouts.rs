@@ -95,6 +95,7 @@ pub(crate) fn a_restart_waits_for_dependent_jobs_and_watches_dependent_servers(m
     m1.write("/etc/systemd/system/base.service", "[Service]\nExecStart=sleep 9999\n");
     for (unit, settings) in [
         ("report", "Type=oneshot\nExecStart=sh -c 'until rm /run/go; do sleep 0.2; done'"),
+        ("migrate", "Type=oneshot\nRemainAfterExit=yes\nExecStart=sh -c 'echo ran >>/srv/shared/migrate.log'"),
         ("front", "ExecStart=sh -c 'test ! -e /run/broken && exec sleep 9999'"),
     ] {
         let text = format!("[Unit]\nRequires=base.service\n[Service]\n{settings}\n");
@@ -103,15 +104,32 @@ pub(crate) fn a_restart_waits_for_dependent_jobs_and_watches_dependent_servers(m
     m1.ok("wardroom secret create base --generate 16; wardroom service create --name base --executor files \
            --constraint node.hostname==m1 --secret base --restart-unit base --update-monitor 1s");
     let rotate = "wardroom secret rotate base --generate 16 --yes";
-    m1.ok(&format!("systemctl start front; systemctl start --no-block report; {rotate} --detach"));
+    m1.ok(&format!("systemctl start front migrate; systemctl start --no-block report; {rotate} --detach"));
     m1.wait_until("wardroom rotation inspect base | grep 'waits for report.service'");
     m1.ok("touch /run/go");
     m1.wait_until("wardroom rotation inspect base | grep -iw done");
     m1.ok("test ! -e /run/go; systemctl is-active front; touch /run/broken");
+    assert_eq!(m1.ok("cat migrate.log"), "ran");
     for _ in 0..2 {
         m1.run(rotate).refused(1, &["rolled back", "unit front.service has exited"]);
     }
     m1.ok("wardroom service rm base; wardroom secret rm base");
+}
+
+pub(crate) fn a_job_of_a_timer_is_neither_interrupted_nor_started(m1: &Machine) {
+    let unit = "[Service]\nType=oneshot\nLoadCredential=key:/run/wardroom/files/dump/dump
+ExecStart=sh -c 'echo start >>/srv/shared/dump.log; until rm /run/go; do sleep 0.2; done'\n";
+    m1.write("/etc/systemd/system/dump.service", unit);
+    m1.write("/etc/systemd/system/dump.timer", "[Timer]\nOnActiveSec=1d\n");
+    m1.ok("systemctl start dump.timer; wardroom secret create dump --generate 16");
+    m1.ok("wardroom service create --name dump --executor files --constraint node.hostname==m1 --secret dump \
+           --restart-unit dump --update-monitor 1s");
+    m1.ok("systemctl start --no-block dump; wardroom secret rotate dump --generate 16 --yes --detach");
+    m1.wait_until("wardroom rotation inspect dump | grep 'waits for dump'");
+    m1.ok("touch /run/go");
+    m1.wait_until("wardroom rotation inspect dump | grep -iw done");
+    assert_eq!(m1.ok("test ! -e /run/go; cat dump.log"), "start");
+    m1.ok("systemctl stop dump.timer; wardroom service rm dump; wardroom secret rm dump");
 }
 
 pub(crate) fn a_reload_does_not_verify_variables(m1: &Machine) {

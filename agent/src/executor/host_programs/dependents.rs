@@ -29,7 +29,8 @@ async fn of(unit: &str) -> BTreeMap<String, UnitState> {
 /// Names a job that a restart of `units` would interrupt.
 pub(super) async fn job_at_work(units: &[String]) -> Option<String> {
     for unit in units {
-        if let Some((name, _)) = of(unit).await.into_iter().find(|(_, state)| state.is_job_at_work()) {
+        let itself = UnitState::of(unit).await.map(|state| (unit.clone(), state));
+        if let Some((name, _)) = itself.into_iter().chain(of(unit).await).find(|(_, state)| state.is_job_at_work()) {
             return Some(name);
         }
     }
@@ -38,7 +39,7 @@ pub(super) async fn job_at_work(units: &[String]) -> Option<String> {
 
 /// Remembers the dependents that are up, so that [`start`] brings them back.
 pub(super) async fn note_running(job: &Job, unit: &str, stopped: &StoppedUnits) {
-    for (name, _) in of(unit).await.iter().filter(|(_, state)| state.is_up() && !state.is_job_at_work()) {
+    for (name, _) in of(unit).await.iter().filter(|(_, state)| state.is_up() && !state.runs_once()) {
         stopped.add_dependent(job, unit, name);
     }
 }

@@ -147,7 +147,12 @@ impl HostPrograms {
         }
 
         let stopped = &self.observer.stopped;
-        let (mut to_reload, mut to_restart) = (Vec::new(), hook.restarted_units().to_vec());
+        let (mut to_reload, mut to_restart) = (Vec::new(), Vec::new());
+        for unit in hook.restarted_units() {
+            if !UnitState::of(unit).await.is_some_and(|state| state.is_scheduled_job()) {
+                to_restart.push(unit.clone());
+            }
+        }
         for unit in hook.reloaded_units() {
             let state = UnitState::of(unit).await;
             match state.as_ref().map(UnitState::phase) {

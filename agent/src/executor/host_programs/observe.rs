@@ -88,6 +88,9 @@ impl Observer {
             let Some(state) = UnitState::of(unit).await else { continue };
             readers.units.remove(state.get("Id"));
             readers.suspected_units.remove(state.get("Id"));
+            if state.is_scheduled_job() {
+                continue;
+            }
             let must_run = !self.stopped.stays_stopped(job, unit) && !state.was_told_to_stop();
             let mut sample = Sample { must_run, ..state.sample() };
             if !must_run && sample.phase != Phase::Running {

@@ -49,6 +49,19 @@ impl UnitState {
         self.is_job() && self.get("SubState").starts_with("start")
     }
 
+    /// Whether a start would repeat the unit's work. It would not if a stop undoes that work, as for a Compose project,
+    /// or ends processes that the unit has left running.
+    pub(super) fn runs_once(&self) -> bool {
+        let has_nothing_to_stop =
+            ["ExecStop", "ExecStopPost", "ControlGroup"].iter().all(|key| self.get(key).is_empty());
+        self.is_job_at_work() || (self.is_job() && has_nothing_to_stop)
+    }
+
+    /// Whether the unit is a job that a timer starts. Its next run reads the new files.
+    pub(super) fn is_scheduled_job(&self) -> bool {
+        self.is_job() && self.get("RemainAfterExit") == "no" && self.get("TriggeredBy").contains(".timer")
+    }
+
     fn is_enabled(&self) -> bool {
         self.get("UnitFileState") == "enabled"
     }
