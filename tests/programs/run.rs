@@ -327,6 +327,8 @@ fn output_around_rotation(on_change: &str, script: &str) -> Vec<String> {
     let before = line(&mut lines);
     demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"newer").ok();
     let after = line(&mut lines);
+    let service = demo.run(&["service", "ls", "--quiet"]).ok();
+    demo.run(&["service", "update", "--force", service.trim()]).refused(7, &["restart that command"]);
     kill_process(Pid::from_child(&child), Signal::TERM).unwrap();
     assert_eq!(exit_of(&mut child).code(), Some(5), "the program's own status");
     nothing_left(&demo);

@@ -262,6 +262,9 @@ fn warn_about_variables(arguments: &Run, required: &RequiredSecrets) {
              program's logs; a file is safer",
             names.join(", ")
         );
+        if matches!(arguments.on_change, Some(OnChange::Signal(_))) {
+            note("a signal cannot change a variable; use --on-change restart to give the program each new value");
+        }
     }
 
     // `env import prod` names its secrets `prod.NAME`, so `--env-prefix prod` results in variables named `.NAME`.

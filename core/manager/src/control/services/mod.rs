@@ -167,6 +167,11 @@ async fn try_update(
         })
     })?;
     let mut spec = operator_limits::restrict_for_caller(call, spec, Some(&before))?;
+    if before.one_off && spec.run.force != before.run.force {
+        return Err(Failure::precondition(
+            "this service belongs to a `run` or `render` command, which wardroom cannot restart; restart that command",
+        ));
+    }
     end_earlier_take_over(&mut spec, &before);
     check_no_new_mistakes(&spec, Some(&before))?;
 
