@@ -170,12 +170,35 @@ fn count_ended_replicas(docker: &EngineObjects, service: &Service) -> usize {
 
 /// Returns a warning if an update stops all tasks of the service at once.
 pub(crate) fn outage_warning(docker: &EngineObjects, service: &Service) -> Option<String> {
+    let (spec, running) = spec_of_server(docker, service)?;
+    spec.outage_warning(running)
+}
+
+/// Returns a warning if Docker may stop all tasks of the service before it reacts to the failure of the first new one.
+pub(crate) fn bad_value_warning(docker: &EngineObjects, service: &Service) -> Option<String> {
+    let (spec, running) = spec_of_server(docker, service)?;
+    let update = spec.update_or_default();
+    let fix = if running == 0 || spec.outage_warning(running).is_some() {
+        return None;
+    } else if update.on_failure() == v1::FailureAction::Continue || update.max_failure_ppm > 0 {
+        "use `failure_action: pause` and no `max_failure_ratio`"
+    } else if update.delay_ms == 0 && !starts_new_task_first(service) && running <= 2 * update.parallelism as usize {
+        // Without a delay, it is a matter of chance whether Docker first sees the failure, or stops the next tasks.
+        "use `delay: 1s` or `order: start-first`"
+    } else {
+        return None;
+    };
+    Some(format!("a bad value can stop all tasks of {} until it is rolled back; {fix} in its update_config", spec.name))
+}
+
+/// The spec of a service that a rotation restarts, and the number of its tasks.
+fn spec_of_server(docker: &EngineObjects, service: &Service) -> Option<(v1::ServiceSpec, usize)> {
     if jobs::runs_once(docker, service) {
         return None;
     }
     let wanted = docker.task_counts(&service.id).wanted as usize;
     let spec = service_spec::from_docker(&service.spec, v1::ServiceSpec::default(), &|_| v1::Grant::default());
-    spec.outage_warning(wanted.saturating_sub(count_ended_replicas(docker, service)))
+    Some((spec, wanted.saturating_sub(count_ended_replicas(docker, service))))
 }
 
 /// Whether an update of the service starts each new task before it stops the old one.

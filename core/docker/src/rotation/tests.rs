@@ -234,6 +234,25 @@ fn the_time_limit_follows_the_settings_of_the_service() {
 }
 
 #[test]
+fn settings_with_which_a_bad_value_stops_all_tasks_are_named() {
+    for (replicas, settings, fix) in [
+        (2, json!({ "Parallelism": 1 }), Some("delay: 1s")),
+        (3, json!({ "Parallelism": 1 }), None),
+        (2, json!({ "Parallelism": 1, "Delay": 1_000_000_000 }), None),
+        (2, json!({ "Parallelism": 1, "Order": "start-first" }), None),
+        (3, json!({ "Parallelism": 1, "FailureAction": "continue" }), Some("failure_action: pause")),
+        (2, json!({ "Parallelism": 2 }), None),
+    ] {
+        let mut service = deployed("old", "old", "");
+        service["Spec"]["Mode"]["Replicated"]["Replicas"] = json!(replicas);
+        service["Spec"]["UpdateConfig"] = settings;
+        let docker = EngineObjects { services: list(&[service]), ..EngineObjects::default() };
+        let warning = crate::deployments::bad_value_warning(&docker, &docker.services[0]);
+        assert_eq!(warning.as_deref().and_then(|text| text.split('`').nth(1)), fix, "{replicas}: {warning:?}");
+    }
+}
+
+#[test]
 fn a_replica_that_docker_does_not_restart_is_not_waited_for() {
     let mut tasks = [task("old", "running"), task("old", "complete")];
     (tasks[0]["Slot"], tasks[1]["Slot"]) = (json!(1), json!(2));

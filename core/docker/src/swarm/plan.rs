@@ -228,6 +228,7 @@ pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, 
     change.services = rotated_services(docker, secret);
     for service in change.services.iter().filter_map(|entry| docker.service(&entry.id)) {
         change.plan.checks.extend(deployments::rotation_warning(docker, service).map(warning));
+        change.plan.checks.extend(deployments::bad_value_warning(docker, service).map(warning));
         if erases_old && docker.task_counts(&service.id).wanted == 0 {
             let text = "has no task to test the new value before the old one is deleted";
             change.plan.checks.push(warning(format!("{}: {text}", service.spec.name)));

@@ -329,13 +329,16 @@ impl Copies {
                 // The service was removed, and only its containers are left.
                 None => None,
             };
+            let outage = service.and_then(|service| {
+                deployments::outage_warning(docker, service).or_else(|| deployments::bad_value_warning(docker, service))
+            });
             services.push(v1::SwarmService {
                 name: name.to_owned(),
                 tasks: u32::try_from(tasks.len()).unwrap_or(u32::MAX),
                 hostnames: hostnames.into_iter().take(HOSTNAMES_MAX).map(str::to_owned).collect(),
                 reverted_at_ms: move_times.max().copied().unwrap_or(0),
                 problem: problem.unwrap_or_default(),
-                outage: service.and_then(|service| deployments::outage_warning(docker, service)).unwrap_or_default(),
+                outage: outage.unwrap_or_default(),
             });
         }
         services

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{Executor, Grant, OnChange, Reading, Service, ServiceSpec, Task};
+use wardroom_api::{ClusterView, OUTAGE};
 
 use crate::attention::{About, Check, Findings, Severity};
 use crate::copies::swarm;
@@ -32,10 +32,12 @@ pub(super) fn add_findings(view: &ClusterView, service: &Service, tasks: &[&Task
     }
 
     for ((name, secret_name), (secret, outage)) in outages {
+        let is_certain = outage.contains(OUTAGE);
         // Whoever has set the hours has chosen a time for the outage.
-        let severity = if secret.rotate_hours.is_empty() { Severity::Warning } else { Severity::Advice };
+        let severity = if is_certain && secret.rotate_hours.is_empty() { Severity::Warning } else { Severity::Advice };
         let finding_name = Check::ScheduledOutage.finding_name(format!("{name}/{secret_name}"));
-        let what = format!("each scheduled rotation of {secret_name} stops service {name}");
+        let stops = if is_certain { "stops" } else { "can stop" };
+        let what = format!("each scheduled rotation of {secret_name} {stops} service {name}");
         findings
             .add(severity, finding_name, what, About::Secret(secret.id.clone()))
             .why(outage)
