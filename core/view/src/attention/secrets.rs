@@ -10,7 +10,7 @@ use super::{About, Check, Findings, Severity};
 use crate::copies::{old_values, swarm};
 use crate::secret_index::SecretIndex;
 use crate::secrets::{self, SecretState};
-use crate::{credentials, format, members, sources, time};
+use crate::{credentials, format, members, rotations, sources, time};
 
 /// How long a reachable node may take to confirm an erasure.
 const ERASURE_TIMEOUT_MS: i64 = 5_000;
@@ -168,7 +168,10 @@ fn report_old_values<'a>(
 /// The command that helps to get rid of the old value which `rotation` has left in `version`.
 fn old_value_fix_command(view: &ClusterView, rotation: &Rotation, version: u32) -> String {
     let Rotation { secret_id, secret_name: name, .. } = rotation;
-    if view.secrets.get(secret_id).is_some_and(|secret| secret.current == version) {
+    if rotations::is_secret_rotating(view, secret_id) {
+        // Tasks still need the version until that rotation has reached them.
+        format!("wardroom rotation inspect {name}")
+    } else if view.secrets.get(secret_id).is_some_and(|secret| secret.current == version) {
         format!("wardroom secret rotate --erase-old {name}")
     } else if credentials::pending_withdrawals_of_version(view, secret_id, VersionScope::One(version))
         .iter()

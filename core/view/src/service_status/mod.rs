@@ -128,7 +128,12 @@ pub fn evaluate(
         return ServiceStatus::Done;
     }
     let context = ServiceContext { view, service, spec, tasks, now_ms, last_event_ms: last_event_ms(service, tasks) };
-    let status_of_tasks = combine_slots(&context);
+    let mut status_of_tasks = combine_slots(&context);
+    if let ServiceStatus::Waiting(Wait { phase: phase @ Phase::Running, .. }) = &mut status_of_tasks
+        && settled_status(&context) != ServiceStatus::Settled
+    {
+        *phase = Phase::Updating;
+    }
     let Some(update) = &service.update_status else { return status_of_tasks };
     if ignored_update == Some(update) {
         return status_of_tasks;
@@ -254,6 +259,10 @@ pub fn longest_step_ms(spec: &ServiceSpec) -> u64 {
 fn status_during_update(context: &ServiceContext<'_>, phase: Phase, status_of_tasks: ServiceStatus) -> ServiceStatus {
     let (what, timeout_ms) = match &status_of_tasks {
         ServiceStatus::Waiting(wait) => return ServiceStatus::Waiting(Wait { phase, ..wait.clone() }),
+        // The update may repair a host program whose turn has not come yet.
+        ServiceStatus::Failed(failure) if context.spec.reload_hook().is_some() => {
+            (failure.reason.clone(), longest_step_ms(context.spec))
+        }
         ServiceStatus::Failed(failure) => (failure.reason.clone(), STEP_TIMEOUT_MS),
         _ => ("every task is running".to_owned(), longest_step_ms(context.spec)),
     };

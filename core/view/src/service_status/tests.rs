@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_api::v1::reload::How;
 use wardroom_api::v1::{
-    ContainerOptions, Executor, FileRecord, FileRecordState, HealthCheck, Node, NodeState, RestartCondition,
+    ContainerOptions, Executor, FileRecord, FileRecordState, HealthCheck, Node, NodeState, Reload, RestartCondition,
     RestartPolicy, Role, RunSpec, SecretFile,
 };
 
@@ -209,6 +210,27 @@ fn a_task_may_become_healthy_within_the_limits_of_its_check() {
     }
     assert_eq!(cluster.says(18_000), "starting: 0 of 1 task running; web.1: waiting for its health check");
     assert!(matches!(cluster.verdict(27_000), ServiceStatus::Failed(_)), "the worker has not reported for too long");
+}
+
+fn units(healths: [&str; 2]) -> Cluster {
+    let reload = Some(Reload { how: How::restart_units(&["app".into()]) });
+    let run = RunSpec { executor: Executor::Files.into(), reload, ..RunSpec::default() };
+    Cluster::new(|spec| spec.run = Some(run))
+        .task(1, TaskState::Running, 0, |task| task.health = healths[0].into())
+        .task(2, TaskState::Running, 0, |task| task.health = healths[1].into())
+}
+
+#[test]
+fn units_are_called_running_only_while_they_are_seen_to_run() {
+    assert_eq!(units(["healthy", "healthy"]).verdict(1).label(), "running");
+    assert_eq!(units(["healthy", ""]).verdict(1).label(), "updating");
+}
+
+#[test]
+fn a_failed_unit_waits_for_its_turn_in_an_update() {
+    let cluster = units(["starting", "unit app has exited"]);
+    assert_eq!(cluster.verdict(30_000).label(), "failed");
+    assert_eq!(cluster.updating(UpdateState::Updating, "").verdict(30_000).label(), "updating");
 }
 
 #[test]
