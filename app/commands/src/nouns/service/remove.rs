@@ -63,6 +63,9 @@ pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &
             plan.step(PlanAction::Keep, DOCKER_SWARM, SYNCED_SECRETS_REMAIN);
         }
         let Some(spec) = &service.spec else { continue };
+        for unit in spec.reload_hook().iter().flat_map(|hook| hook.restarted_units()).filter(|_| !tasks.is_empty()) {
+            plan.warn(format!("unit {unit} stops{on_hosts}, with any dependent units"));
+        }
         secrets.extend(spec.grants.iter().map(|grant| (&grant.secret_name, &grant.secret_id)));
         let Some(run) = &spec.run else { continue };
         for mount in &run.mounts {

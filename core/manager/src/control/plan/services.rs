@@ -103,8 +103,7 @@ impl<'a> SpecUpdate<'a> {
         {
             plan.add_check(CheckLevel::Warn, text);
         }
-        // A new run spec replaces all tasks anyway, so none of them has to be listed as moved.
-        if service.spec.run == new_spec.run && service.spec.constraints != new_spec.constraints {
+        if service.spec.constraints != new_spec.constraints {
             self.add_move_step(&mut plan);
         }
         add_scaling_step(&mut plan, &service.spec, new_spec);
@@ -261,7 +260,11 @@ impl<'a> SpecUpdate<'a> {
             .filter_map(|task| self.state.nodes().get(task.node.as_ref()?))
             .filter(|node| !is_node_eligible(self.state, node, self.new_spec))
             .count();
-        if count > 0 {
+        if count > 0 && self.new_spec.mode == Mode::Global {
+            let detail = format!("{} stopped at once, by the constraints", counted(count, "task"));
+            plan.add_step(PlanAction::Cut, service_subject(self.new_spec), detail);
+        } else if count > 0 && self.service.spec.run == self.new_spec.run {
+            // A new run spec replaces all tasks anyway, so none of them has to be listed as moved.
             let pace = describe_replacement_pace(&self.new_spec.update);
             let detail = format!("{} moved to other nodes, {pace}", counted(count, "task"));
             plan.add_step(PlanAction::Restart, service_subject(self.new_spec), detail);
@@ -425,16 +428,22 @@ pub(super) fn warn_about_outage(
     service: &Service,
     spec: &ServiceSpec,
 ) {
-    let nodes = state.nodes().values().filter(|node| is_node_eligible(state, node, spec)).count();
-    let mut spec = wire::spec_to_proto(state, spec);
+    let nodes = state.nodes().values().filter(|node| is_node_eligible(state, node, spec));
+    let nodes: BTreeSet<_> = nodes.map(|node| &node.id).collect();
     let restarts = plan.proto.steps[first_step..].iter().any(|step| step.action() == PlanAction::Restart);
     let mut tasks = live_tasks(state, service);
     tasks.retain(|task| {
         task.status.state == TaskState::Running && ProgramHealth::parse(&task.status.health).may_serve()
     });
+    // The tasks that the new spec does not want stop at once, and cannot cover for the others.
+    tasks.retain(|task| match spec.mode {
+        Mode::Global => task.node.as_ref().is_some_and(|node| nodes.contains(node)),
+        Mode::Replicated(replicas) => task.slot <= replicas,
+    });
+    let mut spec = wire::spec_to_proto(state, spec);
     // Every published port is one of its machine, so a task can start first only on a spare node.
     for port in spec.run.iter_mut().flat_map(|run| &mut run.ports) {
-        port.on_host = nodes <= tasks.len();
+        port.on_host = nodes.len() <= tasks.len();
     }
     if restarts && let Some(text) = spec.outage_warning(tasks.len()) {
         plan.add_check(CheckLevel::Warn, text);

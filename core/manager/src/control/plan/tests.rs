@@ -159,6 +159,18 @@ fn a_rotation_names_the_update_for_which_it_will_wait() {
 }
 
 #[test]
+fn tasks_that_an_update_removes_do_not_keep_its_service_up() {
+    let cluster = cluster();
+    let service = cluster.state.find_service("web").unwrap();
+    for (replicas, is_down) in [(2, false), (1, true)] {
+        let mut spec = service.spec.clone();
+        (spec.mode, spec.run.force) = (Mode::Replicated(replicas), 1);
+        let plan = update(&cluster.state, service, &spec, &health()).unwrap().proto;
+        assert_eq!(plan.outages().count(), usize::from(is_down), "{plan:?}");
+    }
+}
+
+#[test]
 fn an_update_lists_added_and_removed_files() {
     let mut cluster = cluster();
     cluster.secret("key");
