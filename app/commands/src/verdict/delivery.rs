@@ -123,7 +123,7 @@ impl DeliveryStatus {
             return None;
         }
         Some(format!(
-            "the rotation did not wait for {}; an offline node is updated when it reconnects, and a failure at that \
+            "the rotation did not wait for {}; an offline node gets its turn when it reconnects, and a failure at that \
              point is not rolled back",
             copies::abbreviated_list(&self.unreachable)
         ))

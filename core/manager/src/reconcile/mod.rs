@@ -41,6 +41,7 @@ mod roots;
 mod rotation;
 mod runners;
 mod settled;
+mod shared_units;
 mod slots;
 mod tasks;
 #[cfg(test)]

@@ -17,6 +17,9 @@ use crate::reconcile::slots::{GLOBAL_SLOT, ServiceSlot, has_ended_early, has_fai
 use crate::stale_values::uses_failed_version;
 use crate::worklist::Scope;
 
+/// How often a service looks whether the rotation of another service has ended.
+const RECHECK_MS: i64 = 1_000;
+
 /// For each service in `scope`, replaces the tasks whose turn in an update or a rotation has come, or changes their
 /// files. `new_id` generates the ids of new tasks.
 pub(crate) fn decide(
@@ -39,6 +42,9 @@ impl<'a> TaskChanges<'a, '_> {
     /// are made in all tasks, and other changes only in the next few. Also sets a timer for each deadline by which a
     /// program must have read its new file.
     fn roll_out(&mut self, queue: &RolloutQueue<'a>) {
+        if queue.waits_for_other_service {
+            self.decision.wake_at(self.now_ms.saturating_add(RECHECK_MS));
+        }
         let mut has_pending_steps = false;
         for task in queue.live_tasks() {
             let files = queue.files_after_immediate_changes(task);

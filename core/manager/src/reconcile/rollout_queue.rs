@@ -18,6 +18,7 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::placement::must_move_for_new_constraints;
 use crate::reconcile::settled::{has_health_check, has_reload_hook, needs_monitoring};
+use crate::reconcile::shared_units;
 use crate::reconcile::slots::is_failed_version;
 use crate::stale_values::replace_at_ms;
 use crate::wire::runs_once;
@@ -40,6 +41,8 @@ pub(crate) struct RolloutQueue<'a> {
     /// service's tasks fail. New tasks get the new version of these secrets anyway, or the update would fail again.
     secrets_with_failing_old_version: BTreeSet<&'a SecretId>,
     wait_reasons: BTreeMap<&'a RotationId, String>,
+    /// Whether a rotation waits for another service, whose progress does not wake this one.
+    pub(crate) waits_for_other_service: bool,
 }
 
 impl<'a> RolloutQueue<'a> {
@@ -54,6 +57,7 @@ impl<'a> RolloutQueue<'a> {
             versions_while_held_back: BTreeMap::new(),
             secrets_with_failing_old_version: BTreeSet::new(),
             wait_reasons: BTreeMap::new(),
+            waits_for_other_service: false,
         };
 
         // The rotation whose turn it is, among those that must not overlap.
@@ -72,6 +76,9 @@ impl<'a> RolloutQueue<'a> {
                 if queue.new_version_fixes_failure(rotation) {
                     queue.secrets_with_failing_old_version.insert(&rotation.secret);
                 }
+            } else if let Some(unit) = shared_units::busy_before(state, service, rotation) {
+                queue.hold_back(rotation, Some(format!("waits for the rotation of another service with unit {unit}")));
+                queue.waits_for_other_service = true;
             } else if must_run_alone(state, service, rotation) {
                 if let Some(active) = active_rotation {
                     let secret = state.secret_name(&active.secret);
@@ -389,7 +396,10 @@ impl<'a> RolloutQueue<'a> {
             // The task is not running yet, so no change can make it fail.
             return files;
         }
-        if has_reload_hook(self.service) && !self.state.is_unreachable(task) {
+        // An offline worker erases a revoked file as soon as it is back, and should have the replacement by then.
+        let returns_to_revocation =
+            self.state.is_unreachable(task) && self.state.files_being_removed(task).next().is_some();
+        if has_reload_hook(self.service) && !returns_to_revocation {
             return task.files.clone();
         }
         for file in &mut files {

@@ -12,6 +12,7 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::placement::may_tasks_stay_on_node;
 use crate::reconcile::rollout_queue::RolloutQueue;
+use crate::reconcile::settled::has_reload_hook;
 
 /// The slot number of every task of a global service. The slots of a replicated service are numbered from 1.
 pub(crate) const GLOBAL_SLOT: u32 = 0;
@@ -67,7 +68,8 @@ impl<'a> RolloutQueue<'a> {
         }
 
         slots.retain(|number, slot| !unreachable_slots.contains(number) || slot.live_tasks().next().is_some());
-        slots.into_values().collect()
+        // With a reload hook, a first task waits for the others, so they must not wait for it.
+        slots.into_values().filter(|slot| !slot.tasks.is_empty() || !has_reload_hook(self.service)).collect()
     }
 
     /// Groups the tasks of a global service by node. Nodes that are down, or may no longer run the service, are left

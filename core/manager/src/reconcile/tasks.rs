@@ -15,7 +15,7 @@ use crate::placement::{
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout_queue::RolloutQueue;
-use crate::reconcile::settled::is_healthy;
+use crate::reconcile::settled::{has_reload_hook, is_healthy, program_failure};
 use crate::reconcile::slots::{GLOBAL_SLOT, ServiceSlot, most_advanced};
 use crate::worklist::Scope;
 
@@ -81,6 +81,16 @@ impl<'a> SlotStatus<'a> {
             unfinished.partition(|task| task.desired.is_final());
         Self { history: ServiceSlot { tasks }, live_tasks, is_stopping: !stopping_tasks.is_empty(), unreachable_task }
     }
+
+    /// Whether the replica may get a task. Its first one uses up one of the free `turns`.
+    fn take_turn(&self, turns: &mut usize) -> bool {
+        if !self.history.tasks.is_empty() {
+            return true;
+        }
+        let has_turn = *turns > 0;
+        *turns = turns.saturating_sub(1);
+        has_turn
+    }
 }
 
 impl<'a> TaskChanges<'a, '_> {
@@ -95,6 +105,32 @@ impl<'a> TaskChanges<'a, '_> {
         }
     }
 
+    /// How many replicas may get their first task now. A new task runs the reload hook, which may restart a program that
+    /// is already serving. So it waits for its turn, and for a repair if the files have failed wherever they are.
+    fn count_free_turns(&mut self, queue: &RolloutQueue<'_>) -> usize {
+        let update = queue.service.spec.update;
+        if !has_reload_hook(queue.service) || update.parallelism == 0 {
+            return usize::MAX;
+        }
+        let (failed, others): (Vec<&Task>, Vec<&Task>) = queue
+            .live_tasks()
+            .filter(|task| task.node.is_some())
+            .partition(|task| !task.status.error.is_empty() || program_failure(self.state, task).is_some());
+        if !failed.is_empty() && others.is_empty() {
+            return 0;
+        }
+        let mut busy = 0;
+        for task in others {
+            match queue.settled_at_ms(task, 0, update.monitor_ms.saturating_add(update.delay_ms)) {
+                Some(at_ms) if at_ms <= self.now_ms => continue,
+                Some(at_ms) => self.decision.wake_at(at_ms),
+                None => {}
+            }
+            busy += 1;
+        }
+        (update.parallelism as usize).saturating_sub(busy)
+    }
+
     /// Makes sure that a replicated service has one task for each replica number (slot) from 1 to `replicas`, and
     /// removes tasks with any other number.
     fn reconcile_replicated(&mut self, queue: &RolloutQueue<'a>, replicas: u32) {
@@ -103,6 +139,7 @@ impl<'a> TaskChanges<'a, '_> {
             tasks_by_slot.entry(task.slot).or_default().push(task);
         }
         let stack_wait_ends_ms = awaits_stack_until_ms(self.state, queue.service, self.now_ms);
+        let mut turns = self.count_free_turns(queue);
 
         for (number, tasks) in tasks_by_slot {
             let slot = SlotStatus::new(self.state, tasks);
@@ -120,7 +157,7 @@ impl<'a> TaskChanges<'a, '_> {
                 // The service belongs to a stack, a group of services that are deployed together. It gets only its
                 // first replica until the others exist, so that the rest can be placed on a node with their network.
                 self.decision.wake_at(until_ms);
-            } else if self.may_start_task(queue, &slot) {
+            } else if self.may_start_task(queue, &slot) && slot.take_turn(&mut turns) {
                 self.fill_slot(queue, number, &slot);
             }
         }
@@ -243,10 +280,15 @@ impl<'a> TaskChanges<'a, '_> {
 
         // A global task gets its node at once, so create none while a granted secret has no version to deliver.
         let all_secrets_have_values = queue.all_secrets_have_values();
+        let mut turns = self.count_free_turns(queue);
         for node in suitable_nodes(self.state, service) {
             let slot = SlotStatus::new(self.state, tasks_by_node.get(node).cloned().unwrap_or_default());
             let occupant = self.stop_surplus_tasks(queue, &slot);
-            if occupant.is_none() && self.may_start_task(queue, &slot) && all_secrets_have_values {
+            if occupant.is_none()
+                && self.may_start_task(queue, &slot)
+                && all_secrets_have_values
+                && slot.take_turn(&mut turns)
+            {
                 self.start_next_task(queue, GLOBAL_SLOT, Some(node.clone()), &slot);
             }
         }

@@ -61,7 +61,8 @@ impl<'a> TaskChanges<'a, '_> {
     }
 
     /// Updates the secret versions that are assigned to tasks on dead nodes, so that a worker that returns gets the
-    /// latest versions in one step.
+    /// latest versions in one step. A change that can harm a program waits for its turn after the return, because
+    /// several nodes may come back at once.
     ///
     /// This does nothing while one of the service's secrets is being rotated. If that rotation were rolled back, it
     /// would have to wait for the dead worker to confirm that the new version is erased.
@@ -71,7 +72,7 @@ impl<'a> TaskChanges<'a, '_> {
             return;
         }
         for task in queue.tasks().filter(|task| task.is_live() && state.is_unreachable(task)) {
-            self.set_files(task, queue.files_without_restart(task));
+            self.set_files(task, queue.files_after_immediate_changes(task));
         }
     }
 }

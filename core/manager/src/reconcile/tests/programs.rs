@@ -1,7 +1,7 @@
 //! Tests that a rotation harms no program: not those of a files service, and not one that runs once.
 
 use wardroom_state::model::rotation::RotationPhase;
-use wardroom_state::model::service::{Executor, OnChange, Reload, RestartCondition, RunSpec};
+use wardroom_state::model::service::{Executor, Mode, OnChange, Reload, RestartCondition, RunSpec};
 
 use crate::reconcile::cluster_fixture::{Programs, TestCluster};
 
@@ -31,6 +31,58 @@ fn units_get_a_version_and_lose_it_one_by_one() {
     assert_eq!(cluster.versions("db"), [2, 2, 1], "the failed unit goes first");
     cluster.settle_in_time();
     assert_eq!((cluster.phase(&id), cluster.versions("db")), (RotationPhase::RolledBack, vec![1; 3]));
+}
+
+/// Adds a service that reloads the unit `app` on three nodes, and a secret with the same name.
+fn add_unit_service(cluster: &mut TestCluster, name: &str) {
+    cluster.secret(name);
+    cluster.service(name, Mode::Replicated(0), vec![TestCluster::grant(name, OnChange::Auto)]);
+    let reload = Some(Reload::Unit("app".into()));
+    cluster.update(name, |spec| {
+        spec.run = RunSpec { executor: Executor::Files, reload, ..RunSpec::default() };
+        (spec.mode, spec.update.monitor_ms) = (Mode::Replicated(3), 5_000);
+    });
+}
+
+#[test]
+fn a_new_service_reaches_its_units_one_by_one_while_they_work() {
+    let mut cluster = TestCluster::with_workers(3);
+    add_unit_service(&mut cluster, "web");
+    cluster.settle();
+    let first = cluster.live_ids().remove(0);
+    cluster.report_health(&first, "unit app has exited");
+    cluster.wait_ms(60_000);
+    cluster.rounds();
+    assert_eq!(cluster.live_ids().len(), 1);
+    cluster.rotate("web");
+    cluster.rounds();
+    assert_eq!(cluster.versions("web"), [2], "the repair does not wait for the missing tasks");
+    cluster.report_health(&first, "healthy");
+    cluster.settle();
+    for count in [2, 3] {
+        cluster.wait_ms(5_000);
+        cluster.settle();
+        assert_eq!(cluster.live_ids().len(), count);
+    }
+}
+
+#[test]
+fn services_with_the_same_unit_rotate_one_after_the_other() {
+    let mut cluster = TestCluster::with_workers(3);
+    for name in ["web", "tls"] {
+        add_unit_service(&mut cluster, name);
+    }
+    cluster.settle_in_time();
+    let first = cluster.rotate("web");
+    cluster.wait_ms(1);
+    let second = cluster.rotate("tls");
+    for _ in 0..3 {
+        cluster.settle();
+        assert_eq!(cluster.versions("tls"), [1; 3]);
+        cluster.wait_ms(5_000);
+    }
+    cluster.settle_in_time();
+    assert_eq!([cluster.phase(&first), cluster.phase(&second)], [RotationPhase::Done; 2]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use wardroom_state::command::Command;
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::node::{Availability, NodeState};
 use wardroom_state::model::rotation::{RotationPhase, RotationSteer};
-use wardroom_state::model::service::{Mode, OnChange};
+use wardroom_state::model::service::{Executor, Mode, OnChange, Reload, RunSpec};
 use wardroom_state::model::task::TaskState;
 
 use crate::reconcile::cluster_fixture::TestCluster;
@@ -30,17 +30,63 @@ fn bring_back(cluster: &mut TestCluster, node: &str) {
 
 #[test]
 fn a_global_task_and_one_that_has_nowhere_to_go_survive_a_cut_and_a_rotation() {
-    for mode in [Mode::Global, Mode::Replicated(2)] {
-        let mut cluster = without_w1(2, mode, OnChange::Signal("SIGHUP".into()));
+    for (mode, on_change, while_down) in
+        [(Mode::Global, OnChange::Signal("SIGHUP".into()), 1), (Mode::Replicated(2), OnChange::Swap, 2)]
+    {
+        let mut cluster = without_w1(2, mode, on_change);
         let before = cluster.live_ids();
         let rotation = cluster.rotate("db");
         cluster.settle_in_time();
         assert_eq!(cluster.phase(&rotation), RotationPhase::Done, "{mode:?}");
-        assert_eq!(cluster.versions("db"), [2, 2], "{mode:?}: the worker finds the new version when it is back");
+        assert_eq!(cluster.versions("db"), [while_down, 2], "{mode:?}");
         bring_back(&mut cluster, "w1");
         cluster.settle_in_time();
+        assert_eq!(cluster.versions("db"), [2, 2], "{mode:?}");
         assert_eq!((cluster.live_ids(), cluster.tasks().len()), (before, 2), "{mode:?}");
     }
+}
+
+/// Units on `w1` and `w2`, which have both missed a rotation.
+fn offline_units() -> TestCluster {
+    let mut cluster = TestCluster::with_workers(2);
+    cluster.secret("db");
+    cluster.service("web", Mode::Global, vec![TestCluster::grant("db", OnChange::Auto)]);
+    let reload = Some(Reload::Unit("app".into()));
+    cluster.update("web", |spec| {
+        spec.run = RunSpec { executor: Executor::Files, reload, ..RunSpec::default() };
+        spec.update.monitor_ms = 5_000;
+    });
+    cluster.settle_in_time();
+    cluster.wait_ms(60_000);
+    cluster.node_state("w1", NodeState::Down);
+    cluster.node_state("w2", NodeState::Down);
+    cluster.rotate("db");
+    cluster.settle_in_time();
+    cluster
+}
+
+#[test]
+fn units_that_return_together_take_turns() {
+    let mut cluster = offline_units();
+    bring_back(&mut cluster, "w1");
+    bring_back(&mut cluster, "w2");
+    cluster.settle();
+    let first = cluster.task_on("w1");
+    cluster.report_health(&first, "unit app has exited");
+    cluster.wait_ms(60_000);
+    cluster.rounds();
+    assert_eq!(cluster.versions("db"), [2, 1]);
+    cluster.report_health(&first, "healthy");
+    cluster.settle_in_time();
+    assert_eq!(cluster.versions("db"), [2, 2]);
+}
+
+#[test]
+fn a_unit_whose_version_is_revoked_returns_to_the_current_one() {
+    let mut cluster = offline_units();
+    cluster.apply(Command::RevokeSecret { secret: SecretId::new("db"), version: Some(1), expected: None });
+    cluster.rounds();
+    assert_eq!(cluster.versions("db"), [2, 2]);
 }
 
 #[test]

@@ -1,0 +1,41 @@
+//! Finds the services whose hooks name the same systemd unit. Each of them restarts it on one machine at a time, so
+//! together they could stop it everywhere.
+
+use std::collections::BTreeSet;
+
+use wardroom_state::State;
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::rotation::Rotation;
+use wardroom_state::model::service::Service;
+
+use crate::reconcile::settled::has_reload_hook;
+use crate::wire::run_spec_to_proto;
+
+/// Names a unit of `service` that an earlier rotation is still changing through another service.
+pub(super) fn busy_before(state: &State, service: &Service, rotation: &Rotation) -> Option<String> {
+    let own_units = units(service);
+    if own_units.is_empty() {
+        return None;
+    }
+    let is_earlier = |other: &&Rotation| (other.started_at_ms, &other.id) < (rotation.started_at_ms, &rotation.id);
+    let earlier = state.running_rotations().filter(|other| is_earlier(other) && !other.paused);
+    earlier.flat_map(|other| state.services_in_rotation(other)).filter(|other| other.id != service.id).find_map(
+        |other| {
+            let unit = units(other).intersection(&own_units).next().cloned();
+            unit.filter(|_| !nodes(state, other).is_disjoint(&nodes(state, service)))
+        },
+    )
+}
+
+fn units(service: &Service) -> BTreeSet<String> {
+    if !has_reload_hook(service) {
+        return BTreeSet::new();
+    }
+    let hook = run_spec_to_proto(&service.spec.run).reload.unwrap_or_default();
+    let names = hook.restarted_units().iter().chain(hook.reloaded_units());
+    names.map(|name| name.trim_end_matches(".service").to_owned()).collect()
+}
+
+fn nodes<'a>(state: &'a State, service: &Service) -> BTreeSet<&'a NodeId> {
+    state.tasks_of(&service.id).filter(|task| task.is_live()).filter_map(|task| task.node.as_ref()).collect()
+}
