@@ -117,7 +117,7 @@ pub(crate) fn a_restart_waits_for_dependent_jobs_and_watches_dependent_servers(m
 }
 
 pub(crate) fn a_job_of_a_timer_is_neither_interrupted_nor_started(m1: &Machine) {
-    let unit = "[Service]\nType=oneshot\nLoadCredential=key:/run/wardroom/files/dump/dump
+    let unit = "[Service]\nLoadCredential=key:/run/wardroom/files/dump/dump
 ExecStart=sh -c 'echo start >>/srv/shared/dump.log; until rm /run/go; do sleep 0.2; done'\n";
     m1.write("/etc/systemd/system/dump.service", unit);
     m1.write("/etc/systemd/system/dump.timer", "[Timer]\nOnActiveSec=1d\n");

@@ -46,7 +46,7 @@ impl UnitState {
     }
 
     pub(super) fn is_job_at_work(&self) -> bool {
-        self.is_job() && self.get("SubState").starts_with("start")
+        (self.is_job() && self.get("SubState").starts_with("start")) || (self.is_scheduled_job() && self.is_up())
     }
 
     /// Whether a start would repeat the unit's work. It would not if a stop undoes that work, as for a Compose project,
@@ -59,7 +59,8 @@ impl UnitState {
 
     /// Whether the unit is a job that a timer starts. Its next run reads the new files.
     pub(super) fn is_scheduled_job(&self) -> bool {
-        self.is_job() && self.get("RemainAfterExit") == "no" && self.get("TriggeredBy").contains(".timer")
+        let may_end = self.is_job() || self.get("Restart") == "no";
+        may_end && self.get("RemainAfterExit") == "no" && self.get("TriggeredBy").contains(".timer")
     }
 
     fn is_enabled(&self) -> bool {
