@@ -24,8 +24,8 @@
 //! - [`Scope`] contains every object that a change can affect. This keeps a round cheap in a large cluster. If an
 //!   object is missing, it is delayed until the next round that examines everything.
 //! - A task on a node that is down probably still runs (`unreachable`). Rollouts do not wait for it, because one lost
-//!   node would otherwise block every change. A finished rotation therefore does not prove that the old value is
-//!   unused; `crate::sources::uses` decides that.
+//!   node would otherwise block every change. The exception is the first trial of a change (`settled`). A finished
+//!   rotation therefore does not prove that the old value is unused; `crate::sources::uses` decides that.
 
 mod agenda;
 #[cfg(test)]

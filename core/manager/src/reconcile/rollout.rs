@@ -67,6 +67,9 @@ impl<'a> TaskChanges<'a, '_> {
     /// capacity.
     fn change_next_tasks(&mut self, queue: &RolloutQueue<'a>) {
         let rollout = Rollout::current(queue);
+        if !rollout.reverts_failed_version && queue.task_lost_on_trial().is_some() {
+            return;
+        }
         // A parallelism of 0 means no limit.
         let parallelism = match rollout.settings.parallelism {
             0 => usize::MAX,

@@ -150,6 +150,13 @@ fn explain_wait(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String>
     if let Some(reason) = queue.wait_reason(rotation) {
         return Some(reason.to_owned());
     }
+    if let Some(task) = queue.task_lost_on_trial() {
+        let next_step = "bring the node back, or drain it";
+        return Some(format!(
+            "waits for task {}, whose node went down while it tried the value; {next_step}",
+            task.name
+        ));
+    }
     if let Some(reason) = explain_wait_for_readers(queue, rotation) {
         return Some(reason);
     }

@@ -126,6 +126,17 @@ pub(crate) fn needs_monitoring(state: &State, service: &Service, task: &Task, fi
 }
 
 impl RolloutQueue<'_> {
+    /// The task whose node went down while its programs were the first to try a change. The change may have stopped
+    /// them, and would then stop the others too.
+    pub(crate) fn task_lost_on_trial(&self) -> Option<&Task> {
+        let state = self.state;
+        let is_up_to_date = |task: &Task| task.is_live() && !self.needs_rollout_step(task);
+        let mut lost = self.tasks().filter(|task| has_reload_hook(self.service) && state.is_unreachable(task));
+        let task = lost.find(|task| (is_reloading(task) || is_on_trial(state, task)) && is_up_to_date(task))?;
+        let has_passed_elsewhere = self.live_tasks().any(|other| is_up_to_date(other) && is_healthy(state, other));
+        (!has_passed_elsewhere).then_some(task)
+    }
+
     /// Returns when the task counts as settled, that is, as having stayed healthy for `monitor_ms`.
     ///
     /// That period starts with the last change to the task's status, or to a file that could make it fail. Returns

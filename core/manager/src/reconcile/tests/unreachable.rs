@@ -46,8 +46,7 @@ fn a_global_task_and_one_that_has_nowhere_to_go_survive_a_cut_and_a_rotation() {
     }
 }
 
-/// Units on `w1` and `w2`, which have both missed a rotation.
-fn offline_units() -> TestCluster {
+fn two_units() -> TestCluster {
     let mut cluster = TestCluster::with_workers(2);
     cluster.secret("db");
     cluster.service("web", Mode::Global, vec![TestCluster::grant("db", OnChange::Auto)]);
@@ -58,11 +57,32 @@ fn offline_units() -> TestCluster {
     });
     cluster.settle_in_time();
     cluster.wait_ms(60_000);
+    cluster
+}
+
+/// Both units have missed a rotation.
+fn offline_units() -> TestCluster {
+    let mut cluster = two_units();
     cluster.node_state("w1", NodeState::Down);
     cluster.node_state("w2", NodeState::Down);
     cluster.rotate("db");
     cluster.settle_in_time();
     cluster
+}
+
+#[test]
+fn a_value_goes_no_further_while_its_only_trial_is_unknown() {
+    let mut cluster = two_units();
+    let rotation = cluster.rotate("db");
+    cluster.rounds();
+    cluster.report_health(&cluster.task_on("w1"), "starting");
+    cluster.node_state("w1", NodeState::Down);
+    cluster.settle_in_time();
+    assert_eq!(cluster.versions("db"), [2, 1]);
+    assert!(cluster.state.rotations()[&rotation].message.ends_with("drain it"));
+    cluster.availability("w1", Availability::Drain);
+    cluster.settle_in_time();
+    assert_eq!((cluster.phase(&rotation), cluster.versions("db")), (RotationPhase::Done, vec![2]));
 }
 
 #[test]
