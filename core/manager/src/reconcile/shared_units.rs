@@ -19,12 +19,11 @@ pub(super) fn busy_before(state: &State, service: &Service, rotation: &Rotation)
     }
     let is_earlier = |other: &&Rotation| (other.started_at_ms, &other.id) < (rotation.started_at_ms, &rotation.id);
     let earlier = state.running_rotations().filter(|other| is_earlier(other) && !other.paused);
-    earlier.flat_map(|other| state.services_in_rotation(other)).filter(|other| other.id != service.id).find_map(
-        |other| {
-            let unit = units(other).intersection(&own_units).next().cloned();
-            unit.filter(|_| !nodes(state, other).is_disjoint(&nodes(state, service)))
-        },
-    )
+    let mut others = earlier.flat_map(|other| state.services_in_rotation(other));
+    others.find_map(|other| {
+        let unit = units(other).intersection(&own_units).next()?.clone();
+        (other.id != service.id && !nodes(state, other).is_disjoint(&nodes(state, service))).then_some(unit)
+    })
 }
 
 fn units(service: &Service) -> BTreeSet<String> {

@@ -105,8 +105,8 @@ impl<'a> TaskChanges<'a, '_> {
         }
     }
 
-    /// How many replicas may get their first task now. A new task runs the reload hook, which may restart a program that
-    /// is already serving. So it waits for its turn, and for a repair if the files have failed wherever they are.
+    /// How many replicas may get their first task now. A new task runs the reload hook, which may restart a running
+    /// program. So it waits for its turn, and for a repair if the files have failed wherever they are.
     fn count_free_turns(&mut self, queue: &RolloutQueue<'_>) -> usize {
         let update = queue.service.spec.update;
         if !has_reload_hook(queue.service) || update.parallelism == 0 {
