@@ -114,6 +114,8 @@ pub struct FileChange {
     pub count_removed: usize,
     /// Whether a file is taken away by a revocation, or because its lease has expired.
     pub is_revocation: bool,
+    /// Whether the files have already changed, and a restart of the worker has cut their trial short.
+    pub resumes_trial: bool,
     /// How long the programs must run afterwards.
     pub monitor: Duration,
 }

@@ -210,8 +210,7 @@ impl<'a> Supervisor<'a> {
         let has_reload_hook = self.job.run.reload.is_some() || asks_run;
         let had_pending_work = must_change_files || self.pending.notification.is_some();
         // A trial that a restart of the worker has cut short begins again.
-        let was_on_trial = ProgramHealth::parse(&self.report.health) == ProgramHealth::Monitored;
-        if must_change_files || (self.last_sent_report.is_none() && (had_pending_work || was_on_trial)) {
+        if must_change_files || (self.last_sent_report.is_none() && (had_pending_work || self.is_on_trial())) {
             self.prepare_change(assignment, must_change_files).await;
         }
         if must_change_files && attempt == Attempt::First {
@@ -258,6 +257,10 @@ impl<'a> Supervisor<'a> {
         is_up_to_date
     }
 
+    fn is_on_trial(&self) -> bool {
+        ProgramHealth::parse(&self.report.health) == ProgramHealth::Monitored
+    }
+
     async fn prepare_change(&mut self, assignment: &AssignedTask, must_change_files: bool) {
         let before = self.files.sets().published();
         let targets: BTreeSet<&String> = assignment.files.iter().map(|file| &file.target).collect();
@@ -266,6 +269,7 @@ impl<'a> Supervisor<'a> {
             count_after: assignment.files.len(),
             count_removed: before.iter().filter(|file| !targets.contains(&file.target)).count(),
             is_revocation: is_revocation(assignment),
+            resumes_trial: !must_change_files && self.is_on_trial(),
             monitor: Duration::from_millis(assignment.monitor_ms),
         };
         if let Some(health) = self.running.prepare_change(change).await {

@@ -122,6 +122,8 @@ pub(super) struct Trial {
     has_hook: bool,
     /// The groups whose processes have lasted before the change, and so must last afterwards.
     pub(super) lasting_groups: BTreeSet<Group>,
+    /// Whether a restart of the worker has lost that knowledge. Then every group must last.
+    pub(super) is_resumed: bool,
     /// The processes that were seen as the oldest of their group before they had run for the monitor time.
     young_processes: BTreeMap<Group, BTreeSet<u32>>,
 }
@@ -133,6 +135,7 @@ impl Trial {
             before,
             monitor,
             has_hook,
+            is_resumed: false,
             young_processes: BTreeMap::new(),
         }
     }
@@ -148,6 +151,9 @@ impl Trial {
         }
         for (group, (pid, _)) in now.oldest_processes().filter(|(_, (_, age))| *age < self.monitor) {
             self.young_processes.entry(group).or_default().insert(pid);
+        }
+        if self.is_resumed {
+            self.lasting_groups.extend(now.oldest_processes().map(|(group, _)| group));
         }
         if elapsed < self.monitor {
             return None;
@@ -258,5 +264,9 @@ mod tests {
         assert_eq!(trial(Observation::default(), |at| worker(at, 0)), "5 healthy");
         assert_eq!(trial(Observation::default(), |at| worker(1, at.saturating_sub(2))), "7 healthy");
         assert_eq!(trial(worker(99, 60), |at| worker(at.min(2), at.saturating_sub(2))), "7 healthy");
+
+        let mut resumed = Trial { is_resumed: true, ..Trial::new(worker(1, 0), Duration::from_secs(5), true) };
+        let judge = |at: u32| resumed.judge(&worker(1, 0), &worker(at, 0), Duration::from_secs(at.into()));
+        assert!((2..30).find_map(judge).unwrap().is_failure());
     }
 }

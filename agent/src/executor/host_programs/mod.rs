@@ -114,6 +114,7 @@ impl HostPrograms {
         let mut trial = self.observer.begin_trial(change).await;
         self.is_on_trial = trial.is_some();
         if let Some(trial) = &mut trial {
+            trial.is_resumed = change.resumes_trial;
             // Soon after a rollback, no process is old yet. Only the last trial knows what is normal.
             if self.hook_ended_at.get_mut().elapsed() < 2 * trial.time_limit() {
                 trial.lasting_groups.append(&mut self.lasting_groups);
