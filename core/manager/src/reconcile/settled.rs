@@ -133,7 +133,8 @@ impl RolloutQueue<'_> {
         let is_up_to_date = |task: &Task| task.is_live() && !self.needs_rollout_step(task);
         let mut lost = self.tasks().filter(|task| has_reload_hook(self.service) && state.is_unreachable(task));
         let task = lost.find(|task| (is_reloading(task) || is_on_trial(state, task)) && is_up_to_date(task))?;
-        let has_passed_elsewhere = self.live_tasks().any(|other| is_up_to_date(other) && is_healthy(state, other));
+        let mut others = self.live_tasks().filter(|other| program_health(state, other) != ProgramHealth::Stopped);
+        let has_passed_elsewhere = others.any(|other| is_up_to_date(other) && is_healthy(state, other));
         (!has_passed_elsewhere).then_some(task)
     }
 
