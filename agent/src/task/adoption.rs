@@ -49,6 +49,7 @@ impl RecordKeeper {
         executor: &dyn Executor,
         report: &TaskReport,
         unsignalled: &BTreeSet<String>,
+        monitor_ms: u64,
     ) {
         let TaskContext { task, shared, .. } = &*self.context;
         if !shared.files.keeps_records() || !executor.can_adopt() {
@@ -59,7 +60,7 @@ impl RecordKeeper {
         if shared.is_restarting() {
             return;
         }
-        let Some(record) = self.build_record(files, report, unsignalled) else {
+        let Some(record) = self.build_record(files, report, unsignalled, monitor_ms) else {
             self.remove();
             return;
         };
@@ -85,7 +86,13 @@ impl RecordKeeper {
 
     /// Collects the state that a restarted worker needs to adopt (take over) this task. Returns `None` if the task must
     /// not be adopted, because one of its files has a lease, could not be erased, or is not reported as present.
-    fn build_record(&self, files: &FileKeeper, report: &TaskReport, unsignalled: &BTreeSet<String>) -> Option<Record> {
+    fn build_record(
+        &self,
+        files: &FileKeeper,
+        report: &TaskReport,
+        unsignalled: &BTreeSet<String>,
+        monitor_ms: u64,
+    ) -> Option<Record> {
         let TaskContext { task, shared, reads, log } = &*self.context;
         let existing_files = files.sets().existing_files();
         if files.has_expired_files() || existing_files.iter().any(|file| shared.values.has_lease(&file.version_id)) {
@@ -105,6 +112,7 @@ impl RecordKeeper {
             slot: task.slot,
             run: (*task.run).clone(),
             report: report.clone(),
+            monitor_ms,
             sets,
             digests,
             unsignalled: unsignalled.clone(),

@@ -33,6 +33,9 @@ pub(super) struct Record {
     pub(super) run: RunSpec,
     #[serde(with = "protobuf")]
     pub(super) report: TaskReport,
+    /// The monitor time of a trial that the restart cuts short. Earlier releases have no trials.
+    #[serde(default)]
+    pub(super) monitor_ms: u64,
     pub(super) sets: SavedSets,
     /// The digests that were reported to the managers, for each file and each secret inside a template. The restarted
     /// worker reports them again.
@@ -201,7 +204,7 @@ impl Record {
             withdrawn: Vec::new(),
             credentials: None,
             swarm_values: Vec::new(),
-            monitor_ms: 0,
+            monitor_ms: self.monitor_ms,
             loses_revoked_file: false,
         }
     }

@@ -252,7 +252,7 @@ impl<'a> Supervisor<'a> {
 
         self.files.send_remaining_receipts();
         if is_up_to_date {
-            self.record.save(self.files, self.executor, &self.report, &self.pending.unsignalled);
+            self.record.save(self.files, self.executor, &self.report, &self.pending.unsignalled, assignment.monitor_ms);
         }
         is_up_to_date
     }
