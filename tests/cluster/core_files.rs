@@ -161,7 +161,7 @@ fn a_user_cannot_trace_their_own_wardroom_processes() {
     let dir = scratch.path().join("d");
     std::fs::set_permissions(scratch.path(), Permissions::from_mode(0o777)).unwrap();
     let program = scratch.path().join("wardroom");
-    std::fs::copy(binary(), &program).unwrap();
+    harness::executable::write(&program, std::fs::read(binary()).unwrap());
     // The process runs until its input is closed.
     let mut control = Command::new("cat").stdin(Stdio::piped()).uid(NOBODY).spawn().unwrap();
     assert_eq!(owner(control.id()), NOBODY, "an unprotected process belongs to its user");

@@ -161,10 +161,8 @@ impl Site {
         let provider = self.dir.path().join("provider");
         let hook = self.daemon.state_dir.join("hooks/retire");
         fs::create_dir_all(&provider).unwrap();
-        fs::create_dir_all(hook.parent().unwrap()).unwrap();
         fs::write(provider.join("revoked"), "").unwrap();
-        fs::write(&hook, format!("#!/bin/sh\necho \"$(cat)\" >>{}/revoked\n", provider.display())).unwrap();
-        fs::set_permissions(&hook, fs::Permissions::from_mode(0o700)).unwrap();
+        harness::executable::write(&hook, format!("#!/bin/sh\necho \"$(cat)\" >>{}/revoked\n", provider.display()));
         for secret in SECRETS {
             self.manager.docker(&["secret", "create", &format!("twin_{secret}"), &self.save("plain", "plain")]);
             let file = self.save(secret, &format!("{secret}-1"));

@@ -1,7 +1,6 @@
 //! Checks that secrets of a real Docker Swarm are rotated and rolled back as a whole, even if the rotating command is
 //! killed.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
@@ -369,8 +368,7 @@ fn a_command_logs_in_once_over_ssh() {
     let logins = dir.path().join("logins");
     let dial = format!("docker --host unix://{} system dial-stdio", swarm.engine.socket().display());
     let script = format!("#!/bin/sh\necho \"$@\" >> {}\nexec {dial}\n", logins.display());
-    std::fs::write(&ssh, script).unwrap();
-    std::fs::set_permissions(&ssh, std::fs::Permissions::from_mode(0o755)).unwrap();
+    harness::executable::write(&ssh, script);
     let path = format!("{}:{}", dir.path().display(), std::env::var("PATH").unwrap());
     let mut command = Command::new(binary());
     command.args(["--host", "ssh://ops@manager", "node", "ls"]).env("PATH", path).env_remove("WARDROOM_HOST");

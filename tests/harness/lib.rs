@@ -26,4 +26,4 @@ pub mod svg;
 pub mod terminal;
 pub mod until;
 
-pub use wardroom_workbench::{ports, skip};
+pub use wardroom_workbench::{executable, ports, skip};

@@ -1,7 +1,5 @@
 //! Checks that messages arrive, also after a failure of the receiver or of the leader, and that nothing else does.
 
-use std::os::unix::fs::PermissionsExt;
-
 use harness::canary::Canary;
 use harness::daemon::Daemon;
 use harness::receiver::Receiver;
@@ -90,18 +88,7 @@ fn a_replaced_receiver_keeps_its_address_unless_its_kind_changes() {
 
 fn add_hook(manager: &Daemon, dir: &std::path::Path) -> std::path::PathBuf {
     let hook_log = dir.join("told");
-    let hooks = dir.join("m1/hooks");
-    std::fs::create_dir_all(&hooks).unwrap();
-    // Another thread may fork while this process has the file open, and the hook could then not be run.
-    let script = format!("#!/bin/sh\ncat >> {}\n", hook_log.display());
-    let written = std::process::Command::new("sh")
-        .args(["-c", "printf %s \"$0\" > \"$1\"", &script])
-        .arg(hooks.join("page"))
-        .status();
-    assert!(written.unwrap().success());
-    for path in [hooks.join("page"), hooks] {
-        std::fs::set_permissions(path, std::fs::Permissions::from_mode(0o700)).unwrap();
-    }
+    harness::executable::write(&dir.join("m1/hooks/page"), format!("#!/bin/sh\ncat >> {}\n", hook_log.display()));
     line(manager, "alert add script hook --program page");
     hook_log
 }

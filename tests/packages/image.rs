@@ -153,8 +153,7 @@ fn run_job(image: &Image, demo: &Demo) {
     demo.feed(&["secret", "create", "prod.db", "-"], VALUE.as_bytes()).ok();
     let token = demo.run(&["operator", "add", "ci", "--role", "runner", "--secret", "prod.*"]).ok();
     let migrate = image.directory.path().join("migrate");
-    fs::write(&migrate, "#!/bin/sh\nexec cat $WARDROOM_SECRETS_DIR/prod.db\n").unwrap();
-    run(Command::new("chmod").arg("755").arg(&migrate));
+    harness::executable::write(&migrate, "#!/bin/sh\nexec cat $WARDROOM_SECRETS_DIR/prod.db\n");
     assert_eq!(run(image.shell(&image.line("./migrate")).env("WARDROOM_TOKEN", token.trim())), VALUE);
 }
 

@@ -2,7 +2,6 @@
 //! counts as in use for as long as they have it. Programs write what they do into files of the test's directory.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 
@@ -51,9 +50,7 @@ impl Site {
         let demo = Demo::empty(&binary());
         let dir = tempfile::tempdir_in("/dev/shm").unwrap();
         let hook = demo.dir.join("hooks/drop");
-        fs::create_dir_all(hook.parent().unwrap()).unwrap();
-        fs::write(&hook, format!("#!/bin/sh\necho \"$(cat)\" >>{}/retired\n", dir.path().display())).unwrap();
-        fs::set_permissions(&hook, fs::Permissions::from_mode(0o700)).unwrap();
+        harness::executable::write(&hook, format!("#!/bin/sh\necho \"$(cat)\" >>{}/retired\n", dir.path().display()));
         fs::write(dir.path().join("template"), r#"{{ secret "key" }}"#).unwrap();
         demo.feed(&["secret", "create", "--retire-after=0", "--retire-hook", "drop", "key", "-"], b"one").ok();
         let token = match worker {

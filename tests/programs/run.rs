@@ -1,7 +1,7 @@
 //! Checks `wardroom run`: the program gets its secrets, its status and signals pass through, and no file is left.
 
 use std::io::{self, BufRead, BufReader, Read, Write};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::os::unix::fs::MetadataExt;
 use std::os::unix::net::{UnixListener, UnixStream};
 use std::os::unix::process::ExitStatusExt;
 use std::path::PathBuf;
@@ -152,8 +152,7 @@ fn a_missing_program_returns_the_exit_code_of_a_shell() {
         [("a", "#!/bin/sh\r\n", "has a Windows line ending"), ("b", "#!/no/sh\n", "specifies /no/sh")]
     {
         let script = dir.path().join(name);
-        std::fs::write(&script, text).unwrap();
-        std::fs::set_permissions(&script, PermissionsExt::from_mode(0o700)).unwrap();
+        harness::executable::write(&script, text);
         demo.run(&["run", "--secret", "db", "--", script.to_str().unwrap()]).refused(127, &[cause]);
     }
     demo.run(&["run", "--secret", "db", "--", "/etc/passwd"]).refused(126, &["cannot run /etc/passwd"]);

@@ -1,7 +1,6 @@
 //! Checks that a retire hook revokes replaced keys. The provider is a file to which the hook adds what it gets.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 
 use harness::process::Demo;
 use harness::until::until;
@@ -24,10 +23,7 @@ fn demo() -> Demo {
 }
 
 fn put_hook(demo: &Demo, name: &str, script: &str) {
-    let hooks = demo.dir.join("hooks");
-    fs::create_dir_all(&hooks).unwrap();
-    fs::write(hooks.join(name), format!("#!/bin/sh\n{script}\n")).unwrap();
-    fs::set_permissions(hooks.join(name), fs::Permissions::from_mode(0o700)).unwrap();
+    harness::executable::write(&demo.dir.join("hooks").join(name), format!("#!/bin/sh\n{script}\n"));
 }
 
 fn rotate(demo: &Demo, value: &str) -> harness::process::CommandOutput {

@@ -1,7 +1,6 @@
 //! Checks that a secret follows its source, and keeps its value when the source fails. The source is a program here, as
 //! for `sops`. `core/sources` tests the other kinds.
 
-use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 
 use harness::process::Demo;
@@ -12,12 +11,8 @@ use crate::binary;
 
 /// Adds a source whose program prints the file with the secret's name.
 fn store(demo: &Demo, dir: &Path) {
-    let hooks = demo.dir.join("hooks");
-    std::fs::create_dir_all(&hooks).unwrap();
-    let program = hooks.join("ask");
     let text = format!("#!/bin/sh\nexec cat \"{}/$WARDROOM_SECRET\" >&3\n", dir.display());
-    std::fs::write(&program, text).unwrap();
-    std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o700)).unwrap();
+    harness::executable::write(&demo.dir.join("hooks/ask"), text);
     demo.run(&["source", "add", "store", "exec", "--program", "ask"]).ok();
 }
 
@@ -95,7 +90,7 @@ fn a_secret_with_a_source_can_only_be_changed_at_the_source() {
     demo.line("source add other exec --program gone")
         .refused(7, &["hooks/gone cannot be used on this manager", "the source was not added"]);
     let hooks = demo.dir.join("hooks");
-    std::fs::copy(hooks.join("ask"), hooks.join("also")).unwrap();
+    harness::executable::write(&hooks.join("also"), std::fs::read(hooks.join("ask")).unwrap());
     demo.run(&["source", "add", "store", "exec", "--program", "also", "--replace"]).ok();
     until("the previous login is destroyed", || {
         let login = demo.run(&["secret", "inspect", "source/store"]).json();

@@ -27,7 +27,7 @@ impl HooksDir {
 
     fn put(&self, name: &str, script: &str, mode: u32) {
         let path = self.0.path().join(name);
-        fs::write(&path, format!("#!/bin/sh\n{script}\n")).unwrap();
+        wardroom_workbench::executable::write(&path, format!("#!/bin/sh\n{script}\n"));
         fs::set_permissions(path, Permissions::from_mode(mode)).unwrap();
     }
 

@@ -259,7 +259,6 @@ mod tests {
 
 #[cfg(test)]
 mod registry_auth_tests {
-    use std::os::unix::fs::PermissionsExt;
 
     use super::*;
 
@@ -281,12 +280,10 @@ mod registry_auth_tests {
     fn logins_come_from_dockers_config_and_credential_helpers() {
         let folder = tempfile::tempdir().unwrap();
         let helper = folder.path().join("docker-credential-mock");
-        std::fs::write(
+        wardroom_workbench::executable::write(
             &helper,
             "#!/bin/sh\nread -r server\necho \"{\\\"Username\\\":\\\"h\\\",\\\"Secret\\\":\\\"$server\\\"}\"\n",
-        )
-        .unwrap();
-        std::fs::set_permissions(&helper, std::fs::Permissions::from_mode(0o700)).unwrap();
+        );
         let config = json!({
             "auths": {
                 "127.0.0.1:5000": {"auth": STANDARD.encode("ada:pw:x")},
