@@ -101,14 +101,14 @@ impl Table {
     }
 
     /// Converts each row to the object that a `--format` template gets as input. The object has one field for each
-    /// column, and a second field if the column has an alias.
+    /// column, and one for each of its aliases.
     pub(super) fn documents(&self) -> impl Iterator<Item = Value> {
         let (headings, body) = self.headings_and_body();
         let fields: Vec<String> = headings.iter().map(|heading| field_name(heading)).collect();
         body.iter().map(move |row| {
             let mut document = serde_json::Map::new();
             for (field, cell) in fields.iter().zip(row) {
-                if let Some(alias) = field_alias(field) {
+                for &alias in field_aliases(field) {
                     document.insert(alias.to_owned(), cell.as_str().into());
                 }
                 document.insert(field.clone(), cell.as_str().into());
@@ -189,18 +189,18 @@ fn field_name(heading: &str) -> String {
     name
 }
 
-/// Returns a second name that templates may use for a field, for compatibility with Docker or with earlier releases of
-/// wardroom.
-fn field_alias(field: &str) -> Option<&'static str> {
+/// The other names that templates may use for a field, for compatibility with Docker or with earlier releases.
+fn field_aliases(field: &str) -> &'static [&'static str] {
     match field {
-        "Created" => Some("CreatedAt"),
-        "Updated" => Some("UpdatedAt"),
-        "Version" => Some("EngineVersion"),
-        "Expires" => Some("Ends"),
-        "Verified" => Some("Proven"),
-        "Secrets" => Some("FollowedBy"),
-        "Address" => Some("At"),
-        _ => None,
+        "Created" => &["CreatedAt"],
+        "Updated" => &["UpdatedAt"],
+        "Version" => &["EngineVersion"],
+        "Expires" => &["Ends"],
+        "Verified" => &["Proven"],
+        "Delivered" => &["Verified", "Proven"],
+        "Secrets" => &["FollowedBy"],
+        "Address" => &["At"],
+        _ => &[],
     }
 }
 
@@ -229,9 +229,9 @@ mod tests {
 
     #[test]
     fn templates_of_earlier_releases_find_the_renamed_columns() {
-        let mut table = Table::new(&["EXPIRES", "VERIFIED", "SECRETS", "ADDRESS"]);
+        let mut table = Table::new(&["EXPIRES", "DELIVERED", "SECRETS", "ADDRESS"]);
         table.row(["a", "b", "c", "d"]);
-        let shown = render("{{.Ends}}{{.Proven}}{{.FollowedBy}}{{.At}} {{.Expires}}", table.documents());
-        assert_eq!(shown.ok(), Some(vec!["abcd a".to_owned()]));
+        let shown = render("{{.Ends}}{{.Proven}}{{.FollowedBy}}{{.At}} {{.Expires}}{{.Verified}}", table.documents());
+        assert_eq!(shown.ok(), Some(vec!["abcd ab".to_owned()]));
     }
 }

@@ -135,7 +135,7 @@ pub async fn list(list: &RotationLs, session: &mut Session) -> Result<(), Report
 /// Builds the table of `rotation ls`. A Docker Swarm cannot verify deliveries, so its table counts the tasks that are
 /// running with the new version instead.
 fn table(rotations: &[v1::Rotation], now_ms: i64, capabilities: Capabilities) -> Table {
-    let tasks_heading = if capabilities.verifies_deliveries { "VERIFIED" } else { "RUNNING" };
+    let tasks_heading = if capabilities.verifies_deliveries { "DELIVERED" } else { "RUNNING" };
     Table::with_rows(rotations)
         .column("ID", |rotation| crate::tasks::short_id(&rotation.id))
         .column("SECRET", |rotation| &rotation.secret_name)
@@ -272,8 +272,8 @@ mod tests {
         };
         assert_eq!(
             table(&[rotation], 361_000, Capabilities::WARDROOM).render(),
-            "ID             SECRET   VERSIONS   PHASE             VERIFIED   STARTED         CAUSE   BY       MESSAGE\n\
-             n8kdc5qz2w0x   db       - -> v3    rolling, paused   1/4        6 minutes ago   age     leader\n"
+            "ID             SECRET   VERSIONS   PHASE             DELIVERED   STARTED         CAUSE   BY       MESSAGE\n\
+             n8kdc5qz2w0x   db       - -> v3    rolling, paused   1/4         6 minutes ago   age     leader\n"
         );
     }
 }
