@@ -136,6 +136,9 @@ impl State {
         let pending_erasures = self.file_records().iter().filter(|(_, file_record)| file_record.erasure_pending);
         ids.extend(pending_erasures.map(|(key, _)| &key.secret));
         ids.extend(self.unconfirmed_copies().map(|(key, _)| &key.secret));
+        // A program may have kept an earlier value.
+        let in_programs = self.memory_copies_of_erased_files().filter(|(_, copy)| !copy.programs.is_empty());
+        ids.extend(in_programs.map(|(key, _)| &key.secret));
         ids.extend(self.secrets.database_checks.keys());
 
         // Secrets that a service no longer uses, but would use again after a rollback.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{FileRecord, Service, ServiceSpec, Task, TaskState};
+use wardroom_api::v1::{Executor, FileRecord, Service, ServiceSpec, Task, TaskState};
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::reads;
@@ -33,6 +33,7 @@ pub(super) fn add_findings(
 ) {
     let Some(spec) = &service.spec else { return };
     report_units_left_behind(view, service, tasks, findings);
+    report_units_without_task(view, service, tasks, findings);
     let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
     let time_to_reread_ms = monitor_ms.max(MIN_TIME_TO_REREAD_MS);
 
@@ -85,6 +86,28 @@ fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Tas
             .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
             .why(format!("if it uses the secret, restart it, and name it in --restart-unit of service {name}"))
             .command("wardroom help machines");
+    }
+}
+
+/// A unit that is only reloaded keeps running when its task leaves the machine, and no rotation reaches it there.
+fn report_units_without_task(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
+    let Some(spec) = service.spec.as_ref().filter(|spec| spec.executor() == Executor::Files) else { return };
+    let has_task = |node_id: &str| tasks.iter().any(|task| task.node_id == node_id && format::is_active(task));
+    let grants = spec.grants.iter().filter(|grant| grant.pinned == 0);
+    for secret in grants.filter_map(|grant| view.secrets.get(&grant.secret_id)) {
+        let units: BTreeSet<String> = reads::units_with_other_value(view, spec, &secret.id, secret.current)
+            .filter(|(node_id, _)| view.nodes.contains_key(*node_id) && !has_task(node_id))
+            .map(|(node_id, unit)| format!("{} on {}", reads::unit_name(unit), view.hostname(node_id)))
+            .collect();
+        if !units.is_empty() {
+            let (name, secret, units) = (&spec.name, secret_name(view, &secret.id), Vec::from_iter(units).join(", "));
+            let what = format!("unit {units} may still use an earlier value of {secret}");
+            let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/no-task"));
+            findings
+                .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
+                .why(format!("rotations do not reach it, because service {name} has no task there; stop the unit"))
+                .command(format!("wardroom service ps {name}"));
+        }
     }
 }
 

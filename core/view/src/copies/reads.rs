@@ -46,33 +46,42 @@ pub(crate) fn reread_command(spec: &ServiceSpec, secret_name: &str) -> String {
     }
 }
 
+/// The units that may have another value of the secret than that of `version`, from a file of the service. Each comes
+/// with the id of its node.
+pub(crate) fn units_with_other_value<'a>(
+    view: &'a ClusterView,
+    spec: &ServiceSpec,
+    secret_id: &'a str,
+    version: u32,
+) -> impl Iterator<Item = (&'a str, &'a str)> {
+    /// These only start other programs, which read the file anew each time.
+    const SCHEDULERS: [&str; 3] = ["cron", "crond", "atd"];
+    let value_of = move |number| Some(view.secrets.get(secret_id)?.version(number)?.first_with_value());
+    let files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
+    files
+        .filter(move |old| {
+            service_of(&old.task_name) == spec.name
+                && old.version != version
+                && value_of(old.version).is_none_or(|value| Some(value) != value_of(version))
+        })
+        .flat_map(|old| old.memory.iter().flat_map(|copy| &copy.units).map(|unit| (&*old.node_id, &**unit)))
+        .filter(|(_, unit)| unit.ends_with(IN_VARIABLES) || !SCHEDULERS.contains(&unit_name(unit)))
+}
+
+pub(crate) fn unit_name(unit: &str) -> &str {
+    unit.trim_end_matches(IN_VARIABLES).trim_end_matches(".service")
+}
+
 /// The units that may still have an earlier value of this file, because the service's hook names only other units, or
 /// reloads one that has the value in its variables.
 pub fn units_left_behind<'a>(view: &'a ClusterView, spec: &ServiceSpec, file: &'a FileRecord) -> BTreeSet<&'a str> {
-    /// These only start other programs, which read the file anew each time.
-    const SCHEDULERS: [&str; 3] = ["cron", "crond", "atd"];
     let Some(hook) = spec.reload_hook() else { return BTreeSet::new() };
-    let named: Vec<&str> = hook
-        .restarted_units()
-        .iter()
-        .chain(hook.reloaded_units())
-        .map(|unit| unit.trim_end_matches(".service"))
-        .collect();
-    let value_of = |number| Some(view.secrets.get(&file.secret_id)?.version(number)?.first_with_value());
-    let earlier =
-        view.file_records_of_secret(&file.secret_id).chain(view.insertions.owned_by(&file.secret_id)).filter(|old| {
-            old.node_id == file.node_id
-                && service_of(&old.task_name) == spec.name
-                && old.version != file.version
-                && value_of(old.version).is_none_or(|value| Some(value) != value_of(file.version))
-        });
-    let units = earlier.filter_map(|old| old.memory.as_ref()).flat_map(|copy| &copy.units);
-    units
-        .filter_map(|unit| {
-            let name = unit.trim_end_matches(IN_VARIABLES).trim_end_matches(".service");
-            let is_left_out = !named.is_empty() && !named.contains(&name) && !SCHEDULERS.contains(&name);
-            (is_left_out || unit.ends_with(IN_VARIABLES)).then_some(name)
-        })
+    let named: Vec<&str> =
+        hook.restarted_units().iter().chain(hook.reloaded_units()).map(|unit| unit_name(unit)).collect();
+    let is_left_out = |unit| !named.is_empty() && !named.contains(&unit_name(unit));
+    units_with_other_value(view, spec, &file.secret_id, file.version)
+        .filter(|(node_id, unit)| *node_id == file.node_id && (is_left_out(unit) || unit.ends_with(IN_VARIABLES)))
+        .map(|(_, unit)| unit_name(unit))
         .collect()
 }
 
