@@ -40,6 +40,7 @@ fn the_package_works_as_the_manual_says() {
     recipes::a_unit_gets_variables(m1);
     rollouts::a_restart_waits_for_dependent_jobs_and_watches_dependent_servers(m1);
     rollouts::a_job_of_a_timer_is_neither_interrupted_nor_started(m1);
+    rollouts::an_operators_stop_during_a_trial_is_no_crash(m1);
     rollouts::a_reload_does_not_verify_variables(m1);
     rollouts::a_unit_is_restarted_on_one_machine_at_a_time_and_watched(&site.machines);
     rollouts::a_process_that_is_down_does_not_block_its_repair(m1);
@@ -54,6 +55,7 @@ fn the_package_works_as_the_manual_says() {
     restart_daemon(m1, w1);
     restarts::programs_go_on(m1, w1);
     restarts::other_tasks_are_replaced(m1, w1);
+    rollouts::a_job_of_the_hook_outlives_the_daemon(m1, w1);
     restarts::a_daemon_that_cannot_start_keeps_its_tasks_until_it_stops(m1, w1);
 
     let keys = Manual::open("keys");

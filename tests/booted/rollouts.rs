@@ -105,7 +105,8 @@ pub(crate) fn a_restart_waits_for_dependent_jobs_and_watches_dependent_servers(m
            --constraint node.hostname==m1 --secret base --restart-unit base --update-monitor 1s");
     let rotate = "wardroom secret rotate base --generate 16 --yes";
     m1.ok(&format!("systemctl start front migrate; systemctl start --no-block report; {rotate} --detach"));
-    m1.wait_until("wardroom rotation inspect base | grep 'waits for report.service'");
+    m1.wait_until("wardroom rotation inspect base | grep 'waits for the job report.service'");
+    assert!(!m1.ok("wardroom service ls | grep base").contains("failed"));
     m1.ok("touch /run/go");
     m1.wait_until("wardroom rotation inspect base | grep -iw done");
     m1.ok("test ! -e /run/go; systemctl is-active front; touch /run/broken");
@@ -125,7 +126,7 @@ ExecStart=sh -c 'echo start >>/srv/shared/dump.log; until rm /run/go; do sleep 0
     m1.ok("wardroom service create --name dump --executor files --constraint node.hostname==m1 --secret dump \
            --restart-unit dump --update-monitor 1s");
     m1.ok("systemctl start --no-block dump; wardroom secret rotate dump --generate 16 --yes --detach");
-    m1.wait_until("wardroom rotation inspect dump | grep 'waits for dump'");
+    m1.wait_until("wardroom rotation inspect dump | grep 'waits for the job dump'");
     m1.ok("touch /run/go");
     m1.wait_until("wardroom rotation inspect dump | grep -iw done");
     assert_eq!(m1.ok("test ! -e /run/go; cat dump.log"), "start");
@@ -140,5 +141,41 @@ pub(crate) fn a_reload_does_not_verify_variables(m1: &Machine) {
            --constraint node.hostname==m1 --secret env --secret env_key --reload-unit env --update-monitor 2s");
     let result = m1.ok("systemctl start env; wardroom secret rotate env_key --generate 16 --yes");
     assert!(result.contains("env may keep the old value") && !result.contains("verified"), "{result}");
-    m1.ok("systemctl stop env; wardroom service rm env; wardroom secret rm env env_key");
+    m1.ok("wardroom service scale env=0");
+    m1.wait_until("wardroom status --all | grep 'service env has no task there'");
+    m1.ok("systemctl stop env");
+    m1.wait_until("! wardroom status --all | grep 'unit env on m1'");
+    m1.ok("wardroom service rm env; wardroom secret rm env env_key");
+}
+
+/// systemd forgets a stopped unit that is not enabled, and with it the cause.
+pub(crate) fn an_operators_stop_during_a_trial_is_no_crash(m1: &Machine) {
+    let unit = "[Service]\nRestart=on-failure\nLoadCredential=key:/run/wardroom/files/calm/calm
+ExecStart=sh -c 'cp %d/key /srv/shared/calm; grep -q good %d/key && exec sleep 9999; sleep 0.3'\n";
+    m1.write("/etc/systemd/system/calm.service", unit);
+    m1.ok("printf good-1 | wardroom secret create calm -; wardroom service create --name calm --executor files \
+           --constraint node.hostname==m1 --secret calm --restart-unit calm --update-monitor 4s");
+    m1.run("printf bad-2 | wardroom secret rotate calm - --yes").refused(1, &["rolled back", "unit calm has exited"]);
+    let stop = "(until grep -q good-3 calm; do sleep 0.1; done; systemctl stop calm) &";
+    let result = m1.ok(&format!("{stop} printf good-3 | wardroom secret rotate calm - --yes"));
+    assert!(result.contains("(stopped)"), "{result}");
+    assert_eq!(m1.ok("systemctl show -P ActiveState calm"), "inactive");
+    m1.ok("wardroom service rm calm; wardroom secret rm calm");
+}
+
+pub(crate) fn a_job_of_the_hook_outlives_the_daemon(m1: &Machine, w1: &Machine) {
+    let unit = "[Service]\nType=oneshot\nLoadCredential=key:/run/wardroom/files/seed/seed
+ExecStart=sh -c 'echo start >>/srv/shared/seed.log; until rm /run/go; do sleep 0.2; done'\n";
+    w1.write("/etc/systemd/system/seed.service", unit);
+    w1.ok("touch /run/go");
+    m1.ok("wardroom secret create seed --generate 16; wardroom service create --name seed --executor files \
+           --constraint node.hostname==w1 --secret seed --restart-unit seed --update-monitor 1s");
+    for interruption in ["systemctl restart wardroom", "systemctl kill -s KILL wardroom; systemctl restart wardroom"] {
+        m1.ok(": >seed.log; wardroom secret rotate seed --generate 16 --yes --detach");
+        m1.wait_until("test -s seed.log");
+        w1.ok(&format!("{interruption}; touch /run/go"));
+        m1.wait_until("wardroom rotation inspect seed | grep -iw done");
+        assert_eq!(w1.ok("test ! -e /run/go; cat seed.log"), "start", "{interruption}");
+    }
+    m1.ok("wardroom service rm seed; wardroom secret rm seed");
 }

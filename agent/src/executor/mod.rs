@@ -18,7 +18,7 @@ pub mod user;
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 use wardroom_api::ProgramHealth;
@@ -116,6 +116,8 @@ pub struct FileChange {
     pub is_revocation: bool,
     /// Whether the files have already changed, and a restart of the worker has cut their trial short.
     pub resumes_trial: bool,
+    /// When the reload hook began, if that restart has cut it short too.
+    pub resumes_hook: Option<SystemTime>,
     /// How long the programs must run afterwards.
     pub monitor: Duration,
 }

@@ -1,11 +1,13 @@
 //! Writes and removes a task's *record*, the file from which a restarted worker can adopt (take over) the running task.
 //!
-//! A task has a record only while it has no pending work: its files are the assigned ones, and its program has been
-//! notified of them. An adopted task therefore needs no values, and continues as it would after a network partition. A
-//! task with a lease never has a record, because nobody would erase its files in time while the worker is down.
+//! A task has a record only while its files are the assigned ones, and its program has been notified of them or its
+//! reload hook is running. An adopted task therefore needs no values, and continues as it would after a network
+//! partition. A task with a lease never has a record, because nobody would erase its files in time while the worker is
+//! down.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use wardroom_api::v1::TaskReport;
 
@@ -14,11 +16,12 @@ use super::file_keeper::FileKeeper;
 use super::record::Record;
 use crate::executor::Executor;
 
-/// The saved state with which the supervision of an adopted task continues.
-pub(super) struct Resumed {
+/// The state with which the supervision of an adopted task continues.
+pub(super) struct Supervision {
     pub(super) report: TaskReport,
     /// The paths of files that changed while no signal was configured for them, so that the program was not told.
     pub(super) unsignalled: BTreeSet<String>,
+    pub(super) hook_began_at: Option<SystemTime>,
 }
 
 pub(super) struct RecordKeeper {
@@ -42,13 +45,12 @@ impl RecordKeeper {
     }
 
     /// Saves the record from which a restarted worker can adopt this task, or removes the record if the task is no
-    /// longer adoptable. Call this only when the task's files are up to date and its program has been notified.
+    /// longer adoptable. Call this only when the task's files are up to date.
     pub(super) fn save(
         &mut self,
         files: &FileKeeper,
         executor: &dyn Executor,
-        report: &TaskReport,
-        unsignalled: &BTreeSet<String>,
+        supervision: Supervision,
         monitor_ms: u64,
     ) {
         let TaskContext { task, shared, .. } = &*self.context;
@@ -60,7 +62,7 @@ impl RecordKeeper {
         if shared.is_restarting() {
             return;
         }
-        let Some(record) = self.build_record(files, report, unsignalled, monitor_ms) else {
+        let Some(record) = self.build_record(files, supervision, monitor_ms) else {
             self.remove();
             return;
         };
@@ -86,14 +88,9 @@ impl RecordKeeper {
 
     /// Collects the state that a restarted worker needs to adopt (take over) this task. Returns `None` if the task must
     /// not be adopted, because one of its files has a lease, could not be erased, or is not reported as present.
-    fn build_record(
-        &self,
-        files: &FileKeeper,
-        report: &TaskReport,
-        unsignalled: &BTreeSet<String>,
-        monitor_ms: u64,
-    ) -> Option<Record> {
+    fn build_record(&self, files: &FileKeeper, supervision: Supervision, monitor_ms: u64) -> Option<Record> {
         let TaskContext { task, shared, reads, log } = &*self.context;
+        let Supervision { report, unsignalled, hook_began_at } = supervision;
         let existing_files = files.sets().existing_files();
         if files.has_expired_files() || existing_files.iter().any(|file| shared.values.has_lease(&file.version_id)) {
             return None;
@@ -111,11 +108,12 @@ impl RecordKeeper {
             service: (*task.service).clone(),
             slot: task.slot,
             run: (*task.run).clone(),
-            report: report.clone(),
+            report,
             monitor_ms,
+            hook_began_at,
             sets,
             digests,
-            unsignalled: unsignalled.clone(),
+            unsignalled,
             mask: log.save_mask(),
             reads: reads.save(),
         })

@@ -13,7 +13,7 @@ use tokio_util::sync::DropGuard;
 use wardroom_api::v1::{Executor as ExecutorKind, TaskState};
 use wardroom_keys::failpoint::reach;
 
-use super::adoption::{RecordKeeper, Resumed};
+use super::adoption::{RecordKeeper, Supervision};
 use super::context::TaskContext;
 use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
 use super::record::{Adoptable, Record};
@@ -33,7 +33,7 @@ pub(super) enum Origin {
     /// reason.
     AlreadyEnded(String),
     /// The workload was started by an earlier run of the worker, and may still be running.
-    Adopted(Box<Resumed>),
+    Adopted(Box<Supervision>),
 }
 
 pub(super) struct TaskRunner {
@@ -75,14 +75,14 @@ impl TaskRunner {
     ///
     /// Also takes over the task's record, the mask of its log, and what is known about reads. Returns the part of the
     /// record that the `Supervisor` needs.
-    pub(super) fn adopt_files(&mut self, Adoptable { record, sets: existing_sets }: Adoptable) -> Resumed {
-        let Record { report, sets: saved_sets, digests, unsignalled, mask, reads, .. } = record;
+    pub(super) fn adopt_files(&mut self, Adoptable { record, sets: existing_sets }: Adoptable) -> Supervision {
+        let Record { report, sets: saved_sets, digests, unsignalled, hook_began_at, mask, reads, .. } = record;
         self.record.adopt();
         self.context.log.restore_mask(mask);
         self.context.reads.restore(reads);
         self.context.reads.set_first_process(report.pid);
         self.files.adopt(saved_sets, existing_sets, &digests);
-        Resumed { report, unsignalled }
+        Supervision { report, unsignalled, hook_began_at }
     }
 
     /// Runs the workload to its end, and then erases the files and reports the end, even after a panic.
@@ -155,7 +155,7 @@ impl TaskRunner {
     }
 
     /// Takes over and supervises the workload of an adopted task. Returns an error if the takeover fails.
-    async fn adopt_workload(&mut self, resumed: Resumed) -> Result<WorkloadOutcome, TaskEnd> {
+    async fn adopt_workload(&mut self, resumed: Supervision) -> Result<WorkloadOutcome, TaskEnd> {
         let (executor, job) = self.executor_and_job().map_err(|end| adoption_failure(end.error))?;
         self.workload_to_remove = Some((Arc::clone(&executor), job.clone()));
         // Do not erase revoked files during this wait. They would be reported as erased while a systemd unit may still

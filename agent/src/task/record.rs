@@ -7,6 +7,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
+use std::time::SystemTime;
 
 use serde::{Deserialize, Serialize};
 use wardroom_api::v1::{RunSpec, TaskReport};
@@ -36,6 +37,9 @@ pub(super) struct Record {
     /// The monitor time of a trial that the restart cuts short. Earlier releases have no trials.
     #[serde(default)]
     pub(super) monitor_ms: u64,
+    /// Set while the reload hook runs. The restarted worker then finishes it.
+    #[serde(default)]
+    pub(super) hook_began_at: Option<SystemTime>,
     pub(super) sets: SavedSets,
     /// The digests that were reported to the managers, for each file and each secret inside a template. The restarted
     /// worker reports them again.

@@ -1,14 +1,14 @@
 //! Supervises a running workload: changes its files when the assignment changes, and reports what the workload does.
 
 use std::collections::BTreeSet;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 use wardroom_api::v1::{TaskReport, TaskState};
 use wardroom_api::{Backoff, ProgramHealth, RESTARTS_LABEL, TaskActivity};
 
-use super::adoption::{RecordKeeper, Resumed};
+use super::adoption::{RecordKeeper, Supervision};
 use super::context::TaskContext;
 use super::file_keeper::{Attempt, FileKeeper, PublishOutcome};
 use super::{Order, TaskEnd, WorkloadOutcome, sleep_until_due, task_report};
@@ -54,6 +54,8 @@ struct PendingChanges {
     /// The paths of files that changed while no signal was configured for them. If one is configured later, it is sent
     /// then.
     unsignalled: BTreeSet<String>,
+    /// When the reload hook first ran for the current files, unless it has ended since.
+    hook_began_at: Option<SystemTime>,
 }
 
 impl PendingChanges {
@@ -130,8 +132,9 @@ impl<'a> Supervisor<'a> {
     }
 
     /// Continues with the state that an earlier run of the worker has saved, instead of that of a new workload.
-    pub(super) fn resuming(self, Resumed { report, unsignalled }: Resumed) -> Self {
-        Self { report, pending: PendingChanges { notification: None, unsignalled }, ..self }
+    pub(super) fn resuming(self, Supervision { report, unsignalled, hook_began_at }: Supervision) -> Self {
+        let notification = hook_began_at.map(|_| Vec::new());
+        Self { report, pending: PendingChanges { notification, unsignalled, hook_began_at }, ..self }
     }
 
     /// Keeps the workload's files up to date until the workload ends or the task is told to end.
@@ -187,8 +190,8 @@ impl<'a> Supervisor<'a> {
             return false;
         }
         let Some(job) = self.running.job_at_work().await else { return false };
-        let error = format!("the restart waits for {job} to finish");
-        self.report_if_changed(TaskReport { error, ..self.report.clone() });
+        let message = TaskActivity::AwaitingJob { unit: &job }.to_string();
+        self.report_if_changed(TaskReport { message, ..self.report.clone() });
         let _ = timeout(JOB_POLL_INTERVAL, self.files.wait_for_order()).await;
         true
     }
@@ -203,6 +206,7 @@ impl<'a> Supervisor<'a> {
             // Remove the saved state first. If the worker crashes halfway through the change, its next run must not
             // adopt the task.
             self.record.remove();
+            self.pending.hook_began_at = None;
         }
         // If the task belongs to `wardroom run`, that process may tell us whether its program works with the new files.
         // The leader treats its answer like the result of a reload hook.
@@ -252,9 +256,19 @@ impl<'a> Supervisor<'a> {
 
         self.files.send_remaining_receipts();
         if is_up_to_date {
-            self.record.save(self.files, self.executor, &self.report, &self.pending.unsignalled, assignment.monitor_ms);
+            self.save_record(assignment);
         }
         is_up_to_date
+    }
+
+    fn save_record(&mut self, assignment: &AssignedTask) {
+        let PendingChanges { unsignalled, hook_began_at, .. } = &self.pending;
+        let supervision = Supervision {
+            report: self.report.clone(),
+            unsignalled: unsignalled.clone(),
+            hook_began_at: *hook_began_at,
+        };
+        self.record.save(self.files, self.executor, supervision, assignment.monitor_ms);
     }
 
     fn is_on_trial(&self) -> bool {
@@ -270,6 +284,7 @@ impl<'a> Supervisor<'a> {
             count_removed: before.iter().filter(|file| !targets.contains(&file.target)).count(),
             is_revocation: is_revocation(assignment),
             resumes_trial: !must_change_files && self.is_on_trial(),
+            resumes_hook: self.pending.hook_began_at,
             monitor: Duration::from_millis(assignment.monitor_ms),
         };
         if let Some(health) = self.running.prepare_change(change).await {
@@ -315,14 +330,22 @@ impl<'a> Supervisor<'a> {
     async fn send_pending_notification(&mut self, assignment: &AssignedTask) {
         let Some(changed) = self.pending.notification.take() else { return };
         let is_retry_after_failure = !self.problems.notification.is_empty();
+        if self.job.run.reload.is_some() && !is_retry_after_failure && self.files.sets().is_published(&assignment.files)
+        {
+            // A hook can take long. Without a record, a restart of the worker would stop the programs that it starts.
+            self.pending.hook_began_at.get_or_insert_with(SystemTime::now);
+            self.save_record(assignment);
+        }
         let Notification::Finished { error } = self.notify(&changed, &assignment.files).await else {
             self.pending.notification = Some(changed);
             return;
         };
         self.problems.notification = error;
+        self.pending.hook_began_at = None;
 
         let has_failed = !self.problems.notification.is_empty();
         if has_failed {
+            self.record.remove();
             if !is_retry_after_failure {
                 // The files are present, but the program does not use them. Report a failure, so that the rotation does
                 // not continue.

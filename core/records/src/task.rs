@@ -3,6 +3,7 @@
 use std::fmt;
 
 const RELOADING: &str = "reloading";
+const AWAITING_JOB: &str = "the restart waits for the job ";
 const RELOADED: &str = "reloaded";
 const SYNCING: &str = "syncing";
 
@@ -13,6 +14,8 @@ pub enum TaskActivity<'a> {
     /// The task's secret files are about to change, or its reload hook is running. The task does not count as healthy
     /// during this time, because the hook may still fail.
     Reloading,
+    /// The task keeps its old files for now, because its reload hook would interrupt this running job.
+    AwaitingJob { unit: &'a str },
     /// A task of `wardroom run` has confirmed that its program works with the task's current files.
     Reloaded,
     /// The task is copying its secrets into a Docker Swarm, and the Swarm's containers do not use the new versions yet.
@@ -27,6 +30,9 @@ impl<'a> TaskActivity<'a> {
             RELOADING => Some(Self::Reloading),
             RELOADED => Some(Self::Reloaded),
             _ => {
+                if let Some(unit) = message.strip_prefix(AWAITING_JOB) {
+                    return Some(Self::AwaitingJob { unit });
+                }
                 let waits_for = message.strip_prefix(SYNCING)?.trim_start_matches(": ");
                 Some(Self::Syncing { waits_for })
             }
@@ -38,6 +44,7 @@ impl fmt::Display for TaskActivity<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             Self::Reloading => f.write_str(RELOADING),
+            Self::AwaitingJob { unit } => write!(f, "{AWAITING_JOB}{unit}"),
             Self::Reloaded => f.write_str(RELOADED),
             Self::Syncing { waits_for: "" } => f.write_str(SYNCING),
             Self::Syncing { waits_for } => write!(f, "{SYNCING}: {waits_for}"),

@@ -16,11 +16,12 @@ mod watch;
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
+use std::time::{Duration, SystemTime};
 
 use futures_util::StreamExt;
 use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 use wardroom_api::ProgramHealth;
 use wardroom_engine::Engine;
 
@@ -40,6 +41,8 @@ pub(super) struct HostPrograms {
     /// What the last trial has expected.
     lasting_groups: BTreeSet<Group>,
     hook_ended_at: Mutex<Instant>,
+    /// When the hook began that a restart of the worker has cut short.
+    interrupted_hook: Mutex<Option<SystemTime>>,
     is_on_trial: bool,
     has_failed_trial: bool,
     /// Whether the process of the pidfile was missing before the last change.
@@ -55,6 +58,7 @@ impl HostPrograms {
             observer,
             lasting_groups: BTreeSet::new(),
             hook_ended_at: Instant::now().into(),
+            interrupted_hook: None.into(),
             is_on_trial: false,
             has_failed_trial: false,
             lacked_process: false,
@@ -87,6 +91,7 @@ impl HostPrograms {
     }
 
     pub(super) async fn prepare_change(&mut self, change: FileChange) -> ProgramHealth {
+        *self.interrupted_hook.get_mut() = change.resumes_hook;
         let Observer { job, stopped, .. } = &self.observer;
         if change.count_before.is_some() {
             self.note_stopped_units().await;
@@ -148,6 +153,14 @@ impl HostPrograms {
         }
 
         let stopped = &self.observer.stopped;
+        let interrupted_hook = self.interrupted_hook.lock().take();
+        if let Some(began_at) = interrupted_hook
+            && wait_for_earlier_restart(hook.restarted_units(), began_at).await
+        {
+            dependents::start(job, hook.restarted_units(), stopped).await;
+            return Ok(());
+        }
+
         let (mut to_reload, mut to_restart) = (Vec::new(), Vec::new());
         for unit in hook.restarted_units() {
             if !UnitState::of(unit).await.is_some_and(|state| state.is_scheduled_job()) {
@@ -194,4 +207,20 @@ impl HostPrograms {
         }
         Ok(())
     }
+}
+
+/// Returns `false` if the worker's previous run did not get as far as restarting `units`. Otherwise systemd finishes
+/// that restart by itself, and a second one would kill or repeat a job. The trial finds a failure.
+async fn wait_for_earlier_restart(units: &[String], began_at: SystemTime) -> bool {
+    let mut was_restarted = false;
+    for unit in units {
+        while let Some(state) = UnitState::of(unit).await {
+            if !state.is_in_transition() {
+                was_restarted |= state.was_started_since(began_at).await;
+                break;
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+    }
+    was_restarted
 }

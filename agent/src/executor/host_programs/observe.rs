@@ -91,7 +91,7 @@ impl Observer {
             if state.is_scheduled_job() {
                 continue;
             }
-            let must_run = !self.stopped.stays_stopped(job, unit) && !state.was_told_to_stop();
+            let must_run = !self.stopped.stays_stopped(job, unit) && !state.was_told_to_stop().await;
             let mut sample = Sample { must_run, ..state.sample() };
             if !must_run && sample.phase != Phase::Running {
                 sample.phase = Phase::Stopped;

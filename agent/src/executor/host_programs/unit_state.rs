@@ -1,7 +1,7 @@
 //! Asks systemd about a unit, and interprets its answer.
 
 use std::process::Stdio;
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use tokio::time::timeout;
 
@@ -10,7 +10,11 @@ use crate::executor::reload::host_command;
 use crate::reads::process_age;
 
 pub(super) async fn ask_systemd(arguments: &[&str]) -> Option<String> {
-    let output = host_command("systemctl").args(arguments).stdout(Stdio::piped()).output();
+    ask("systemctl", arguments).await
+}
+
+async fn ask(program: &str, arguments: &[&str]) -> Option<String> {
+    let output = host_command(program).args(arguments).stdout(Stdio::piped()).output();
     let output = timeout(Duration::from_secs(10), output).await.ok()?.ok()?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
@@ -78,13 +82,36 @@ impl UnitState {
         self.number("NRestarts") > 0 && process_age(self.number("MainPID")).is_some_and(|age| age < RECOVERY)
     }
 
+    /// Whether the last of the unit's starts and stops since that time was a `verb`, according to the journal.
+    async fn was_last_told_to(&self, verb: &str, since: SystemTime) -> bool {
+        let since = format!("--since=@{:.6}", since.duration_since(UNIX_EPOCH).unwrap_or_default().as_secs_f64());
+        let options = [&since, "--reverse", "--lines=1", "--output=export"];
+        let matches = ["_PID=1", &format!("UNIT={}", self.get("Id")), "JOB_TYPE=start", "JOB_TYPE=stop"];
+        let entry = ask("journalctl", &[options.as_slice(), &matches].concat()).await.unwrap_or_default();
+        Self(entry).get("JOB_TYPE") == verb
+    }
+
+    pub(super) async fn was_started_since(&self, time: SystemTime) -> bool {
+        self.was_last_told_to("start", time).await
+    }
+
+    /// Whether systemd is still starting or stopping the unit, or is about to.
+    pub(super) fn is_in_transition(&self) -> bool {
+        !self.get("Job").is_empty()
+    }
+
     /// Whether the unit has stopped on request, and not because its program has exited.
-    pub(super) fn was_told_to_stop(&self) -> bool {
+    pub(super) async fn was_told_to_stop(&self) -> bool {
+        // systemd forgets the times of a unit that is neither running nor enabled.
+        let is_forgotten = self.get("ActiveState") == "inactive" && self.get("ActiveExitTimestampMonotonic") == "0";
+        self.shows_requested_stop() || (is_forgotten && self.was_last_told_to("stop", UNIX_EPOCH).await)
+    }
+
+    fn shows_requested_stop(&self) -> bool {
         let time = |event: &str| self.get(&format!("{event}TimestampMonotonic")).parse::<u64>().unwrap_or(0);
         let stopped_first = time("ExecMainStart") < time("ActiveExit")
             && (time("ActiveExit") < time("ExecMainExit") || self.number("MainPID") != 0);
         match self.get("ActiveState") {
-            // systemd forgets the times of a unit that is neither running nor enabled.
             "inactive" => stopped_first || self.get("Restart") == "always",
             "deactivating" | "failed" => {
                 stopped_first && matches!(self.get("Result"), "success" | "exit-code" | "timeout")
@@ -104,7 +131,7 @@ impl UnitState {
         };
         match (self.get("ActiveState"), self.get("SubState")) {
             (_, detail) if detail.contains("auto-restart") => failure(),
-            _ if self.was_told_to_stop() => Phase::Stopped,
+            _ if self.shows_requested_stop() => Phase::Stopped,
             ("failed" | "deactivating", _) if self.get("Result") != "success" => failure(),
             (_, "exited") => Phase::Finished,
             _ if self.is_job() && self.get("RemainAfterExit") == "no" => Phase::Finished,

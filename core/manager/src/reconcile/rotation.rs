@@ -169,8 +169,11 @@ fn explain_wait(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String>
 /// Returns a message if a worker cannot run the service's reload hook yet.
 fn explain_wait_for_hook(queue: &RolloutQueue<'_>) -> Option<String> {
     queue.service.spec.run.reload.as_ref()?;
-    let task = queue.live_tasks().find(|task| !task.status.error.is_empty())?;
-    Some(format!("waits for task {}: {}", task.name, task.status.error))
+    queue.live_tasks().find_map(|task| {
+        let awaits_job = matches!(task.status.activity(), Some(TaskActivity::AwaitingJob { .. }));
+        let reason = if awaits_job { &task.status.message } else { &task.status.error };
+        (!reason.is_empty()).then(|| format!("waits for task {}: {reason}", task.name))
+    })
 }
 
 /// Returns a message if the service syncs a Docker Swarm that has not finished switching to the new version.

@@ -10,7 +10,7 @@ use wardroom_api::v1::{
     Availability, Executor, FileRecordState, NodeState, RestartCondition, SecretFile, Service, ServiceSpec, Task,
     TaskState, UpdateState, UpdateStatus,
 };
-use wardroom_api::{ClusterView, Labeled, ProgramHealth, v1};
+use wardroom_api::{ClusterView, Labeled, ProgramHealth, TaskActivity, v1};
 
 use crate::service_status::{Failure, Phase, Wait};
 use crate::{format, members, rotations, secrets};
@@ -284,6 +284,9 @@ impl ServiceContext<'_> {
 
     /// What a running task still waits for, or `None` if it has its files and is healthy.
     fn running_task_delay(&self, task: &Task) -> Option<Delay> {
+        if matches!(TaskActivity::parse(&task.message), Some(TaskActivity::AwaitingJob { .. })) {
+            return Some(Delay::unlimited(task.message.clone()));
+        }
         // If a task that syncs a Docker Swarm has an error, that error covers all files that the Swarm refused. We
         // report it further down, instead of reporting one missing file here.
         let has_sync_error = self.spec.executor() == Executor::Swarm && !task.error.is_empty();
