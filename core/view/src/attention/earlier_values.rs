@@ -7,6 +7,7 @@ use wardroom_api::v1::{Executor, FileRecord, Service, ServiceSpec, Task, TaskSta
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::reads;
+use crate::exposure::remains::describe_readers;
 use crate::{format, rotations, secrets};
 
 /// After a rotation, we wait at least this long before reporting a program that has not read the new value, because
@@ -33,7 +34,7 @@ pub(super) fn add_findings(
 ) {
     let Some(spec) = &service.spec else { return };
     report_units_left_behind(view, service, tasks, findings);
-    report_units_without_task(view, service, tasks, findings);
+    report_programs_without_task(view, service, tasks, findings);
     let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
     let time_to_reread_ms = monitor_ms.max(MIN_TIME_TO_REREAD_MS);
 
@@ -89,23 +90,23 @@ fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Tas
     }
 }
 
-/// A unit that is only reloaded keeps running when its task leaves the machine, and no rotation reaches it there.
-fn report_units_without_task(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
+/// A program that is only reloaded keeps running when its task leaves the machine, and no rotation reaches it there.
+fn report_programs_without_task(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
     let Some(spec) = service.spec.as_ref().filter(|spec| spec.executor() == Executor::Files) else { return };
     let has_task = |node_id: &str| tasks.iter().any(|task| task.node_id == node_id && format::is_active(task));
     let grants = spec.grants.iter().filter(|grant| grant.pinned == 0);
     for secret in grants.filter_map(|grant| view.secrets.get(&grant.secret_id)) {
-        let units: BTreeSet<String> = reads::units_with_other_value(view, spec, &secret.id, secret.current)
-            .filter(|(node_id, _)| view.nodes.contains_key(*node_id) && !has_task(node_id))
-            .map(|(node_id, unit)| format!("{} on {}", reads::unit_name(unit), view.hostname(node_id)))
+        let programs: BTreeSet<String> = reads::outdated_in_host_programs(view, spec, secret)
+            .filter(|file| view.nodes.contains_key(&file.node_id) && !has_task(&file.node_id))
+            .map(|file| describe_readers(view, file))
             .collect();
-        if !units.is_empty() {
-            let (name, secret, units) = (&spec.name, secret_name(view, &secret.id), Vec::from_iter(units).join(", "));
-            let what = format!("unit {units} may still use an earlier value of {secret}");
+        if !programs.is_empty() {
+            let (name, secret) = (&spec.name, secret_name(view, &secret.id));
+            let what = format!("{} may still use an earlier value of {secret}", Vec::from_iter(programs).join("; "));
             let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/no-task"));
             findings
                 .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
-                .why(format!("rotations do not reach it, because service {name} has no task there; stop the unit"))
+                .why(format!("rotations do not reach it, because service {name} has no task there; stop the program"))
                 .command(format!("wardroom service ps {name}"));
         }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::host_files::IN_VARIABLES;
 use wardroom_api::legacy::Feature;
-use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, ServiceSpec, Task};
+use wardroom_api::v1::{Executor, FileRecord, FileRecordState, MemoryCopy, Reading, Secret, ServiceSpec, Task};
 use wardroom_api::{ClusterView, service_of};
 
 use crate::secrets;
@@ -46,30 +46,41 @@ pub(crate) fn reread_command(spec: &ServiceSpec, secret_name: &str) -> String {
     }
 }
 
-/// The units that may have another value of the secret than that of `version`, from a file of the service. Each comes
-/// with the id of its node.
-pub(crate) fn units_with_other_value<'a>(
+/// These only start other programs, which read the file anew each time.
+const SCHEDULERS: [&str; 3] = ["cron", "crond", "atd"];
+
+/// The service's erased files of the secret that programs may still have in memory, if `version` has another value.
+fn other_values_in_memory<'a>(
     view: &'a ClusterView,
     spec: &ServiceSpec,
     secret_id: &'a str,
     version: u32,
-) -> impl Iterator<Item = (&'a str, &'a str)> {
-    /// These only start other programs, which read the file anew each time.
-    const SCHEDULERS: [&str; 3] = ["cron", "crond", "atd"];
+) -> impl Iterator<Item = (&'a FileRecord, &'a MemoryCopy)> {
     let value_of = move |number| Some(view.secrets.get(secret_id)?.version(number)?.first_with_value());
     let files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
-    files
-        .filter(move |old| {
-            service_of(&old.task_name) == spec.name
-                && old.version != version
-                && value_of(old.version).is_none_or(|value| Some(value) != value_of(version))
-        })
-        .flat_map(|old| old.memory.iter().flat_map(|copy| &copy.units).map(|unit| (&*old.node_id, &**unit)))
-        .filter(|(_, unit)| unit.ends_with(IN_VARIABLES) || !SCHEDULERS.contains(&unit_name(unit)))
+    files.filter_map(|old| Some((old, old.memory.as_ref()?))).filter(move |(old, _)| {
+        service_of(&old.task_name) == spec.name
+            && old.version != version
+            && value_of(old.version).is_none_or(|value| Some(value) != value_of(version))
+    })
 }
 
-pub(crate) fn unit_name(unit: &str) -> &str {
+fn unit_name(unit: &str) -> &str {
     unit.trim_end_matches(IN_VARIABLES).trim_end_matches(".service")
+}
+
+/// The service's files with an earlier value of the secret, which a known host program may still use.
+pub(crate) fn outdated_in_host_programs<'a>(
+    view: &'a ClusterView,
+    spec: &ServiceSpec,
+    secret: &'a Secret,
+) -> impl Iterator<Item = &'a FileRecord> {
+    let names_program = |copy: &MemoryCopy| {
+        copy.units.iter().any(|unit| !SCHEDULERS.contains(&unit_name(unit)))
+            || ["container ", "process "].iter().any(|kind| copy.location.contains(kind))
+    };
+    let copies = other_values_in_memory(view, spec, &secret.id, secret.current);
+    copies.filter(move |(_, copy)| names_program(copy)).map(|(file, _)| file)
 }
 
 /// The units that may still have an earlier value of this file, because the service's hook names only other units, or
@@ -78,10 +89,14 @@ pub fn units_left_behind<'a>(view: &'a ClusterView, spec: &ServiceSpec, file: &'
     let Some(hook) = spec.reload_hook() else { return BTreeSet::new() };
     let named: Vec<&str> =
         hook.restarted_units().iter().chain(hook.reloaded_units()).map(|unit| unit_name(unit)).collect();
-    let is_left_out = |unit| !named.is_empty() && !named.contains(&unit_name(unit));
-    units_with_other_value(view, spec, &file.secret_id, file.version)
-        .filter(|(node_id, unit)| *node_id == file.node_id && (is_left_out(unit) || unit.ends_with(IN_VARIABLES)))
-        .map(|(_, unit)| unit_name(unit))
+    other_values_in_memory(view, spec, &file.secret_id, file.version)
+        .filter(|(old, _)| old.node_id == file.node_id)
+        .flat_map(|(_, copy)| &copy.units)
+        .filter_map(|unit| {
+            let name = unit_name(unit);
+            let is_left_out = !named.is_empty() && !named.contains(&name) && !SCHEDULERS.contains(&name);
+            (is_left_out || unit.ends_with(IN_VARIABLES)).then_some(name)
+        })
         .collect()
 }
 
