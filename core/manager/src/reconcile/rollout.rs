@@ -163,7 +163,7 @@ impl<'a> TaskChanges<'a, '_> {
 /// Changing only its files is usually allowed. A one-off task (a single run of a program) is never replaced. While the
 /// service's update is paused, a task is replaced only if a secret version that was rolled back is among its files, or
 /// is still used by its program.
-fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
+pub(crate) fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
     let may_be_replaced = if queue.service.spec.one_off {
         false
     } else if queue.service.is_paused() {

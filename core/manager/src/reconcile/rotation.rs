@@ -14,6 +14,7 @@ use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::Restart;
+use crate::reconcile::rollout::may_change_now;
 use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
 use crate::reconcile::settled::{has_applied_secret, is_on_trial, is_reloading, is_running_idle, program_failure};
 use crate::reconcile::slots::is_failed_version;
@@ -156,6 +157,13 @@ fn explain_wait(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String>
             "waits for task {}, whose node went down while it tried the value; {next_step}",
             task.name
         ));
+    }
+    let is_held = |task: &Task| {
+        !may_change_now(queue, task)
+            && task.files.iter().any(|file| file.secret == rotation.secret && file.version != rotation.to)
+    };
+    if queue.service.is_paused() && queue.live_tasks().any(is_held) {
+        return Some(RotationMessage::UpdatePaused { service: &queue.service.spec.name }.to_string());
     }
     if let Some(reason) = explain_wait_for_readers(queue, rotation) {
         return Some(reason);

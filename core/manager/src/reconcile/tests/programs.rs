@@ -112,6 +112,22 @@ fn a_grant_that_crashes_a_unit_reaches_no_other() {
 }
 
 #[test]
+fn a_rotation_says_that_a_paused_update_holds_its_units() {
+    let mut cluster = three_units();
+    cluster.update("web", |spec| spec.run.force += 1);
+    cluster.settle();
+    let generation = cluster.state.find_service("web").unwrap().generation;
+    let replaced =
+        cluster.live_ids().into_iter().find(|id| cluster.state.tasks()[id].generation == generation).unwrap();
+    cluster.report_health(&replaced, "unit app has exited");
+    cluster.settle_in_time();
+    cluster.rotate("db");
+    cluster.settle_in_time();
+    let rotation = cluster.state.running_rotations().next().unwrap();
+    assert_eq!(rotation.message, "waits for the update of service web, which is paused");
+}
+
+#[test]
 fn a_resumed_update_hands_out_the_version_that_has_repaired_a_unit() {
     let mut cluster = three_units();
     cluster.secret("key");
