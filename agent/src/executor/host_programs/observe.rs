@@ -152,15 +152,33 @@ fn pidfile_sample(path: &str) -> Sample {
 
 async fn add_containers(engine: &Engine, path: &Path, found: &mut Observation) -> Result<(), EngineError> {
     for listed in engine.get("/containers/json?all=1").await?.as_array().into_iter().flatten() {
-        let mut sources = listed["Mounts"].as_array().into_iter().flatten().map(|mount| text(&mount["Source"]));
-        if !sources.any(|source| Path::new(source).starts_with(path)) {
+        let sources = listed["Mounts"].as_array().into_iter().flatten().map(|mount| Path::new(text(&mount["Source"])));
+        let sources: Vec<&Path> = sources.filter(|source| source.starts_with(path)).collect();
+        if sources.is_empty() {
             continue;
         }
         let container = engine.get(&format!("/containers/{}/json", text(&listed["Id"]))).await?;
         let name = text(&container["Name"]).trim_start_matches('/').to_owned();
-        found.programs.insert(Program::Container(name), container_sample(&container));
+        let mut sample = container_sample(&container);
+        if let Some(source) = sources.iter().find(|source| has_erased_mount(sample.pid, source)) {
+            let advice = "restart it, and let the reload hook do that";
+            sample.phase = Phase::Failed(format!("has an emptied mount of {}; {advice}", source.display()));
+            sample.must_run = true;
+        }
+        found.programs.insert(Program::Container(name), sample);
     }
     Ok(())
+}
+
+/// Whether the process has mounted `source` before that was replaced. A mount keeps the old file or directory.
+fn has_erased_mount(pid: u32, source: &Path) -> bool {
+    let Ok(current) = source.canonicalize() else { return false };
+    let name = current.file_name().unwrap_or_default().to_string_lossy();
+    let mounts = std::fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
+    // The fourth field is the mounted path within its file system.
+    let mut roots = mounts.lines().filter_map(|line| line.split(' ').nth(3)).filter(|root| *root != "/");
+    roots.clone().any(|root| root.ends_with(&format!("/{name}//deleted")))
+        && !roots.any(|root| current.ends_with(root.trim_start_matches('/')))
 }
 
 fn container_sample(container: &Value) -> Sample {
