@@ -1,6 +1,6 @@
 //! Predicts the harm that a new secret value can do, for wardroom's services and for those of a Docker Swarm.
 
-use crate::v1::{Executor, MountKind, Plan, Reload, RestartCondition, RollOrder, ServiceSpec};
+use crate::v1::{Executor, Grant, MountKind, Plan, Reload, RestartCondition, RollOrder, ServiceSpec};
 use crate::{OUTAGE, TAKE_OVER_LABEL};
 
 impl ServiceSpec {
@@ -12,6 +12,23 @@ impl ServiceSpec {
     pub fn has_unchecked_hook(&self) -> bool {
         let check = self.run.as_ref().and_then(|run| run.health.as_ref());
         self.reload_hook().is_some() && check.is_none_or(|check| check.test == ["NONE"])
+    }
+
+    /// A file that a host program other than root can open. It can only while no file is open to all users.
+    pub fn file_of_host_user(&self) -> Option<&Grant> {
+        let is_reachable = self.executor() == Executor::Files && self.grants.iter().all(|grant| grant.mode & 0o6 == 0);
+        self.grants.iter().find(|grant| is_reachable && (grant.uid, grant.gid) != (0, 0))
+    }
+
+    /// Returns a warning if an update from `old` to this spec locks a host program out of its files.
+    pub fn lockout_warning(&self, old: &Self) -> Option<String> {
+        let Grant { uid, gid, mode, .. } = old.file_of_host_user()?;
+        let Grant { target, .. } = self.grants.iter().find(|grant| grant.mode & 0o6 != 0)?;
+        Some(format!(
+            "the mode of {target} admits all users, so only root and containers can open the files of {} afterwards; \
+             to keep them open for {uid}:{gid}, give it mode={mode:04o}",
+            self.name
+        ))
     }
 
     /// Whether the service's program runs once, so that a new value must not restart it.

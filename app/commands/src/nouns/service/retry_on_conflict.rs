@@ -50,7 +50,8 @@ pub async fn update_with_retry(
         let plan = Plan { grants, ..plan };
         let takes_over =
             spec.take_over_warning().is_some() && service.spec.as_ref().is_some_and(|old| old.run != spec.run);
-        if !session.approve_request(Ask::on_terminal_if(takes_over), &mut message, plan).await? {
+        let locks_out = service.spec.as_ref().is_some_and(|old| spec.lockout_warning(old).is_some());
+        if !session.approve_request(Ask::on_terminal_if(takes_over || locks_out), &mut message, plan).await? {
             return Ok(None);
         }
 

@@ -335,6 +335,14 @@ fn add_grant(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> 
         grant.target = grant::config_target(&grant.target, spec.executor() == Executor::Container);
         grant.secret_name.insert_str(0, CONFIG_PREFIX);
     }
+    // The default mode would lock the host's program out of all files of the service.
+    let sets = |key: &str| text.to_ascii_lowercase().split(',').any(|field| field.starts_with(key));
+    if let Some(other) = spec.file_of_host_user().filter(|_| edit == Edit::Add && !sets("mode=")) {
+        grant.mode = other.mode;
+        if !sets("uid=") && !sets("gid=") {
+            (grant.uid, grant.gid) = (other.uid, other.gid);
+        }
+    }
 
     if let Err(mut report) = grant::check_can_add(&spec.grants, &grant) {
         if edit == Edit::Add {
