@@ -41,6 +41,8 @@ fn the_package_works_as_the_manual_says() {
     rollouts::a_restart_waits_for_dependent_jobs_and_watches_dependent_servers(m1);
     rollouts::a_job_of_a_timer_is_neither_interrupted_nor_started(m1);
     rollouts::an_operators_stop_during_a_trial_is_no_crash(m1);
+    rollouts::a_container_that_loses_its_mounted_file_fails_the_rotation(m1);
+    rollouts::a_new_file_does_not_lock_a_user_out(m1);
     rollouts::a_reload_does_not_verify_variables(m1);
     rollouts::a_unit_is_restarted_on_one_machine_at_a_time_and_watched(&site.machines);
     rollouts::a_process_that_is_down_does_not_block_its_repair(m1);
@@ -86,14 +88,17 @@ fn a_cluster_is_upgraded_from_an_earlier_package() {
     form_cluster(&site.machines);
     let [m1, w1, _] = &site.machines;
     m1.ok("printf earlier | wardroom secret create kept -");
+    m1.ok("wardroom service create --name kept --executor files --mode global --secret kept --reload-cmd true");
 
     site.make_package();
     let page = Manual::open("upgrade");
-    for machine in &site.machines {
+    for (machine, is_last) in site.machines.iter().zip([false, false, true]) {
         machine.ok("apt install --yes --reinstall ./wardroom_*.deb; systemctl restart wardroom");
         machine.ok("test -e /run/secrets/other");
         machine.wait_until("wardroom doctor");
         m1.ok("wardroom secret update --label-add upgrading=yes kept");
+        let warns = "wardroom secret rotate kept --generate 16 --plan | grep 'upgrade all managers first'";
+        m1.wait_until(&if is_last { format!("! {warns}") } else { warns.to_owned() });
     }
     page.follow(m1, "wardroom status");
     page.close();

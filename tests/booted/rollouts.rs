@@ -144,7 +144,7 @@ pub(crate) fn a_reload_does_not_verify_variables(m1: &Machine) {
     m1.ok("wardroom service scale env=0");
     m1.wait_until("wardroom status --all | grep 'service env has no task there'");
     m1.ok("systemctl stop env");
-    m1.wait_until("! wardroom status --all | grep 'unit env on m1'");
+    m1.wait_until("! wardroom status --all | grep 'service env has no task there'");
     m1.ok("wardroom service rm env; wardroom secret rm env env_key");
 }
 
@@ -178,4 +178,27 @@ ExecStart=sh -c 'echo start >>/srv/shared/seed.log; until rm /run/go; do sleep 0
         assert_eq!(w1.ok("test ! -e /run/go; cat seed.log"), "start", "{interruption}");
     }
     m1.ok("wardroom service rm seed; wardroom secret rm seed");
+}
+
+pub(crate) fn a_container_that_loses_its_mounted_file_fails_the_rotation(m1: &Machine) {
+    m1.ok("wardroom secret create lone --generate 16; wardroom service create --name lone --executor files \
+           --constraint node.hostname==m1 --secret lone --reload-cmd true --update-monitor 2s");
+    m1.ok("docker run -d --name lone -v /run/wardroom/files/lone/lone:/key:ro shop sleep 9999");
+    let rotate = "wardroom secret rotate lone --generate 16 --yes";
+    m1.run(rotate).refused(1, &["container lone has an emptied mount"]);
+    m1.wait_until("wardroom service ls | grep 'lone.*failed'");
+    m1.ok("wardroom service update --reload-cmd 'docker restart -t 0 lone' lone");
+    m1.ok(&format!("{rotate}; docker exec lone sh -c 'test -s /key'"));
+    m1.ok("docker rm -f lone; wardroom service rm lone; wardroom secret rm lone");
+}
+
+pub(crate) fn a_new_file_does_not_lock_a_user_out(m1: &Machine) {
+    m1.ok("for name in own new; do printf x | wardroom secret create $name -; done");
+    m1.ok("wardroom service create --name own --executor files --constraint node.hostname==m1 \
+           --secret source=own,uid=33,mode=0400 --update-monitor 0s");
+    let plan = m1.ok("wardroom service update --plan --secret-add source=new,mode=0444 own");
+    assert!(plan.contains("only root and containers"), "{plan}");
+    m1.ok("wardroom service update --secret-add new own");
+    assert_eq!(m1.ok("sudo -u www-data cat /run/wardroom/files/own/own /run/wardroom/files/own/new"), "xx");
+    m1.ok("wardroom service rm own; wardroom secret rm own new");
 }

@@ -8,6 +8,7 @@
 mod cluster;
 mod credentials;
 mod nodes;
+mod outages;
 mod secrets;
 mod services;
 mod swarms;

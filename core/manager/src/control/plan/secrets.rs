@@ -12,8 +12,8 @@ use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::cluster::Managers;
 use crate::control::plan::{
-    Health, Plan, WorkersWithValue, counted, credentials, hostnames, live_tasks, nodes_of, secret_fingerprint_inputs,
-    services, swarms, unconfirmed_copies,
+    Health, Plan, WorkersWithValue, counted, credentials, hostnames, live_tasks, nodes_of, outages,
+    secret_fingerprint_inputs, services, swarms, unconfirmed_copies,
 };
 use crate::sources::{database_path, issuing_source_path};
 use crate::wire;
@@ -104,9 +104,9 @@ fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secre
     }
     services::add_auto_restart_steps(plan, state, service, &service.spec, &auto_targets);
     if service.spec.grants.iter().any(|grant| grant.secret == secret.id && grant.pinned.is_none()) {
-        services::add_hook_step(plan, state, service, &service.spec);
+        outages::add_hook_step(plan, state, service, &service.spec);
     }
-    services::warn_about_outage(plan, first_step, state, service, &service.spec);
+    outages::warn_about_outage(plan, first_step, state, service, &service.spec);
 }
 
 /// Adds the step that says what a new version does to the file of one grant, and to the tasks that have it.

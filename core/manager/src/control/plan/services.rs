@@ -3,15 +3,16 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
+use wardroom_api::Insertion;
 use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_api::{Insertion, ProgramHealth};
 use wardroom_state::State;
 use wardroom_state::command::ServiceUpdate;
 use wardroom_state::model::service::{
     Executor, Grant, Mode, OnChange, RollOrder, RollSettings, Service, ServiceSpec, UpdateState, UpdateStatus,
 };
-use wardroom_state::model::task::{Task, TaskState};
+use wardroom_state::model::task::Task;
 
+use crate::control::plan::outages::{add_hook_step, warn_about_outage};
 use crate::control::plan::{
     Health, Plan, abbreviate_list, counted, hostnames, live_tasks, nodes_of, service_fingerprint_inputs, swarms,
 };
@@ -25,7 +26,7 @@ const MINUTE_MS: i64 = 60_000;
 const DAY_MINUTES: i64 = 24 * 60;
 
 /// The subject of the steps that concern the service itself.
-fn service_subject(spec: &ServiceSpec) -> String {
+pub(super) fn service_subject(spec: &ServiceSpec) -> String {
     format!("service {}", spec.name)
 }
 
@@ -98,9 +99,9 @@ impl<'a> SpecUpdate<'a> {
             add_hook_step(&mut plan, state, service, new_spec);
         }
         warn_about_outage(&mut plan, 0, state, service, new_spec);
-        if service.spec.run != new_spec.run
-            && let Some(text) = wire::spec_to_proto(state, new_spec).take_over_warning()
-        {
+        let (old, new) = (wire::spec_to_proto(state, &service.spec), wire::spec_to_proto(state, new_spec));
+        let take_over = new.take_over_warning().filter(|_| old.run != new.run);
+        for text in take_over.into_iter().chain(new.lockout_warning(&old)) {
             plan.add_check(CheckLevel::Warn, text);
         }
         if service.spec.constraints != new_spec.constraints {
@@ -394,62 +395,6 @@ fn add_other_settings_step(plan: &mut Plan, before: &ServiceSpec, after: &Servic
     }
 }
 
-/// Adds the step that says what the reload hook of `spec` does, and in which order.
-pub(super) fn add_hook_step(plan: &mut Plan, state: &State, service: &Service, spec: &ServiceSpec) {
-    let proto = wire::spec_to_proto(state, spec);
-    let Some(hook) = proto.reload_hook() else { return };
-    let mut tasks = live_tasks(state, service);
-    tasks.retain(|task| ProgramHealth::parse(&task.status.health) != ProgramHealth::Stopped);
-    if tasks.is_empty() {
-        return;
-    }
-    let hosts = abbreviate_list(&hostnames(state, &nodes_of(&tasks)));
-    let detail = format!("{} on {hosts}, {}", hook.describe(), describe_in_place_pace(&spec.update));
-    if proto.has_unchecked_hook() {
-        let (name, monitor) = (&spec.name, format_duration(spec.update.monitor_ms));
-        let text = format!(
-            "{name} has no health check: if its program hangs, rejects the value or takes over {monitor} to start, \
-             that goes unnoticed, and it can be down on all machines; add --health-cmd"
-        );
-        plan.add_check(CheckLevel::Warn, text);
-    }
-    plan.add_step(
-        if hook.restarts() { PlanAction::Restart } else { PlanAction::Signal },
-        service_subject(spec),
-        detail,
-    );
-}
-
-/// Warns if the steps from `first_step` on restart the service, and that stops all its programs at once.
-pub(super) fn warn_about_outage(
-    plan: &mut Plan,
-    first_step: usize,
-    state: &State,
-    service: &Service,
-    spec: &ServiceSpec,
-) {
-    let nodes = state.nodes().values().filter(|node| is_node_eligible(state, node, spec));
-    let nodes: BTreeSet<_> = nodes.map(|node| &node.id).collect();
-    let restarts = plan.proto.steps[first_step..].iter().any(|step| step.action() == PlanAction::Restart);
-    let mut tasks = live_tasks(state, service);
-    tasks.retain(|task| {
-        task.status.state == TaskState::Running && ProgramHealth::parse(&task.status.health).may_serve()
-    });
-    // The tasks that the new spec does not want stop at once, and cannot cover for the others.
-    tasks.retain(|task| match spec.mode {
-        Mode::Global => task.node.as_ref().is_some_and(|node| nodes.contains(node)),
-        Mode::Replicated(replicas) => task.slot <= replicas,
-    });
-    let mut spec = wire::spec_to_proto(state, spec);
-    // Every published port is one of its machine, so a task can start first only on a spare node.
-    for port in spec.run.iter_mut().flat_map(|run| &mut run.ports) {
-        port.on_host = nodes.len() <= tasks.len();
-    }
-    if restarts && let Some(text) = spec.outage_warning(tasks.len()) {
-        plan.add_check(CheckLevel::Warn, text);
-    }
-}
-
 /// Adds a step if the number of replicas changes.
 fn add_scaling_step(plan: &mut Plan, before: &ServiceSpec, after: &ServiceSpec) {
     let (Mode::Replicated(old_replicas), Mode::Replicated(new_replicas)) = (before.mode, after.mode) else { return };
@@ -560,7 +505,7 @@ fn describe_pace(settings: &RollSettings, order: Option<&str>) -> String {
     parts.join(", ")
 }
 
-fn format_duration(ms: u64) -> String {
+pub(super) fn format_duration(ms: u64) -> String {
     if ms.is_multiple_of(1_000) { format!("{}s", ms / 1_000) } else { format!("{ms}ms") }
 }
 

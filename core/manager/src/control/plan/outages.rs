@@ -1,0 +1,88 @@
+//! Says in a plan what a reload hook does, and warns if a change can take a service down.
+
+use std::collections::BTreeSet;
+
+use wardroom_api::v1::{CheckLevel, PlanAction};
+use wardroom_api::{OUTAGE, ProgramHealth};
+use wardroom_state::model::service::{Mode, Service, ServiceSpec};
+use wardroom_state::model::task::TaskState;
+use wardroom_state::{Feature, State, newest_format};
+
+use crate::control::plan::services::{describe_in_place_pace, format_duration, service_subject};
+use crate::control::plan::{Plan, abbreviate_list, hostnames, live_tasks, nodes_of};
+use crate::placement::is_node_eligible;
+use crate::wire;
+
+/// Adds the step that says what the reload hook of `spec` does, and in which order.
+pub(super) fn add_hook_step(plan: &mut Plan, state: &State, service: &Service, spec: &ServiceSpec) {
+    let proto = wire::spec_to_proto(state, spec);
+    let Some(hook) = proto.reload_hook() else { return };
+    let mut tasks = live_tasks(state, service);
+    tasks.retain(|task| ProgramHealth::parse(&task.status.health) != ProgramHealth::Stopped);
+    if tasks.is_empty() {
+        return;
+    }
+    let hosts = abbreviate_list(&hostnames(state, &nodes_of(&tasks)));
+    let detail = format!("{} on {hosts}, {}", hook.describe(), describe_in_place_pace(&spec.update));
+    let name = &spec.name;
+    if !state.supports(Feature::MONITORED_PROGRAMS) {
+        let harm = if hook.restarts() { OUTAGE } else { " can fail everywhere, because " };
+        let text = format!(
+            "{name}{harm}a leader of an older release runs the reload hook on all machines at once, and rolls back \
+             no crash; upgrade all managers first"
+        );
+        plan.add_check(CheckLevel::Warn, text);
+    }
+    let mut older_nodes = nodes_of(&tasks);
+    older_nodes.retain(|id| {
+        state.nodes().get(id).is_some_and(|node| !Feature::MONITORED_PROGRAMS.is_in(newest_format(&node.version)))
+    });
+    if !older_nodes.is_empty() {
+        let hosts = abbreviate_list(&hostnames(state, &older_nodes));
+        let text = format!("a crash of {name} on {hosts} goes unnoticed, and the next machine follows; upgrade first");
+        plan.add_check(CheckLevel::Warn, text);
+    }
+    if proto.has_unchecked_hook() {
+        let monitor = format_duration(spec.update.monitor_ms);
+        let text = format!(
+            "{name} has no health check: if its program hangs, rejects the value or takes over {monitor} to start, \
+             that goes unnoticed, and it can be down on all machines; add --health-cmd"
+        );
+        plan.add_check(CheckLevel::Warn, text);
+    }
+    plan.add_step(
+        if hook.restarts() { PlanAction::Restart } else { PlanAction::Signal },
+        service_subject(spec),
+        detail,
+    );
+}
+
+/// Warns if the steps from `first_step` on restart the service, and that stops all its programs at once.
+pub(super) fn warn_about_outage(
+    plan: &mut Plan,
+    first_step: usize,
+    state: &State,
+    service: &Service,
+    spec: &ServiceSpec,
+) {
+    let nodes = state.nodes().values().filter(|node| is_node_eligible(state, node, spec));
+    let nodes: BTreeSet<_> = nodes.map(|node| &node.id).collect();
+    let restarts = plan.proto.steps[first_step..].iter().any(|step| step.action() == PlanAction::Restart);
+    let mut tasks = live_tasks(state, service);
+    tasks.retain(|task| {
+        task.status.state == TaskState::Running && ProgramHealth::parse(&task.status.health).may_serve()
+    });
+    // The tasks that the new spec does not want stop at once, and cannot cover for the others.
+    tasks.retain(|task| match spec.mode {
+        Mode::Global => task.node.as_ref().is_some_and(|node| nodes.contains(node)),
+        Mode::Replicated(replicas) => task.slot <= replicas,
+    });
+    let mut spec = wire::spec_to_proto(state, spec);
+    // Every published port is one of its machine, so a task can start first only on a spare node.
+    for port in spec.run.iter_mut().flat_map(|run| &mut run.ports) {
+        port.on_host = nodes.len() <= tasks.len();
+    }
+    if restarts && let Some(text) = spec.outage_warning(tasks.len()) {
+        plan.add_check(CheckLevel::Warn, text);
+    }
+}
