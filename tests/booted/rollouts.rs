@@ -202,3 +202,21 @@ pub(crate) fn a_new_file_does_not_lock_a_user_out(m1: &Machine) {
     assert_eq!(m1.ok("sudo -u www-data cat /run/wardroom/files/own/own /run/wardroom/files/own/new"), "xx");
     m1.ok("wardroom service rm own; wardroom secret rm own new");
 }
+
+pub(crate) fn containers_with_a_variable_are_watched_and_others_are_named(m1: &Machine) {
+    let script = "docker rm -f var; docker run -d --name var --env-file /run/wardroom/files/var/var shop \\
+        sh -c 'case $KEY in good*) exec sleep 9999;; esac; exit 3'";
+    m1.write("/srv/var.sh", script);
+    m1.ok("echo KEY=good-1-0123456789abcdef | wardroom secret create var -");
+    m1.ok("wardroom service create --name var --executor files --constraint node.hostname==m1 --secret var \
+           --reload-cmd 'sh /srv/var.sh restart' --update-monitor 3s");
+    let rotate = |value| m1.run(&format!("echo KEY={value}-0123456789abcdef | wardroom secret rotate var - --yes"));
+    rotate("bad-2").refused(1, &["rolled back", "container var has exited with code 3"]);
+
+    let side = m1.ok("docker run -d -v /run/wardroom/files/var:/s:ro shop sh -c 'read key </s/var; exec sleep 9999'");
+    m1.wait_until(&format!("docker top {side} | grep -v read | grep sleep"));
+    let result = rotate("good-3").ok();
+    assert!(result.contains(&format!("(container {side:.12} may keep the old value")), "{result}");
+    m1.wait_until(&format!("wardroom status | grep 'container {side:.12} on m1'"));
+    m1.ok(&format!("docker rm -f var {side}; wardroom service rm var; wardroom secret rm var"));
+}

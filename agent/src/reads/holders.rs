@@ -10,6 +10,7 @@ use std::time::Duration;
 
 use rustix::fs::{major, minor};
 use serde::{Deserialize, Serialize};
+use wardroom_api::host_files::CONTAINER;
 
 use super::processes::{EVENT_DELAY, PARENTS_MAX, ProcFs, Process, ProcessStat, ProcessTable, Ticks};
 use super::survivors::{descends_from_task, oldest_survivor};
@@ -119,7 +120,7 @@ impl Holder {
             (Scope::Unit(unit), _) => unit.name(),
             (Scope::ContainerSettings(directory), _) => {
                 let id = directory.file_name().unwrap_or_default().to_string_lossy();
-                format!("container {id:.12} (until it is recreated)")
+                format!("{CONTAINER}{id:.12} (until it is recreated)")
             }
             (_, Some(process)) | (&Scope::Process(process) | &Scope::Program(process, _), None) => {
                 format!("process {} ({})", process.pid, process.command())
@@ -135,6 +136,8 @@ pub(crate) struct HostReaders {
     pub(crate) units: BTreeSet<String>,
     /// The services that may have a value, such as those that started when systemd read it.
     pub(crate) suspected_units: BTreeSet<String>,
+    /// The ids of the containers that have a current value in their settings, as after Compose's `env_file:`.
+    pub(crate) containers: BTreeSet<String>,
     /// The id and the age of the reader that has run the longest.
     pub(crate) oldest: Option<(u32, Duration)>,
 }
@@ -153,6 +156,7 @@ impl HostReaders {
         Self {
             units: units(true),
             suspected_units: units(false),
+            containers: BTreeSet::new(),
             oldest: oldest(holders.filter_map(|holder| holder.reader)),
         }
     }

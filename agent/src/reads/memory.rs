@@ -278,7 +278,10 @@ impl Memory {
     fn readers_of(&self, service: &str) -> HostReaders {
         let places = self.entries.range((service.to_owned(), String::new())..);
         let entries = places.take_while(|((owner, _), _)| owner == service).flat_map(|(_, entries)| entries);
-        HostReaders::among(entries.flat_map(|entry| &entry.holders))
+        let searches = entries.clone().filter(|entry| !entry.is_erased).flat_map(|entry| &entry.search);
+        let directories = searches.flat_map(ContainerSearch::find);
+        let containers = directories.filter_map(|directory| directory.file_name()?.to_str().map(str::to_owned));
+        HostReaders { containers: containers.collect(), ..HostReaders::among(entries.flat_map(|entry| &entry.holders)) }
     }
 
     fn keys_of(&self, task: &str) -> Vec<ReceiptKey> {

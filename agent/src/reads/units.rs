@@ -12,6 +12,7 @@ use std::sync::LazyLock;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use wardroom_api::host_files::CONTAINER;
 
 /// These programs pass what they get to containers, so neither their own end nor that of their unit proves anything.
 pub const CONTAINER_CLIENTS: [&str; 5] = ["docker", "docker-compose", "podman", "podman-compose", "nerdctl"];
@@ -95,7 +96,7 @@ impl Unit {
         let name = self.directory.file_name().unwrap_or_default().to_string_lossy();
         let is_container_id = |part: &&str| part.len() == 64 && part.bytes().all(|byte| byte.is_ascii_hexdigit());
         match name.split(['-', '.']).find(is_container_id) {
-            Some(id) => format!("container {}", &id[..12]),
+            Some(id) => format!("{CONTAINER}{}", &id[..12]),
             None => name.into_owned(),
         }
     }

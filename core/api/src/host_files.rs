@@ -10,6 +10,8 @@ use crate::v1::{Ability, Node, Reload, ReloadCommand, Trial, reload};
 pub const SERVICE_PATHS_FACT: &str = "files.folder";
 /// Follows the name of a unit that has a value from `EnvironmentFile=`, which no reload replaces.
 pub const IN_VARIABLES: &str = " (in its variables)";
+/// Precedes the id of a container among the programs that have a value.
+pub const CONTAINER: &str = "container ";
 /// The time limit of a reload hook. It is long enough for programs that are reloaded by a script.
 pub const RELOAD_TIMEOUT_MS: u64 = 30_000;
 /// The time limit for stopping or starting a systemd unit. It is longer than systemd's own default of 90 seconds.

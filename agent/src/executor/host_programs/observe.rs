@@ -1,6 +1,7 @@
 //! Finds the programs that use a task's files, and asks for their state: the units or the process that the reload hook
-//! names, the containers that mount the files, and the units and processes that have read them.
+//! names, the containers that mount the files or have a value, and the units and processes that have read them.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -117,7 +118,7 @@ impl Observer {
             found.programs.insert(Program::Pidfile(path.to_owned()), sample);
         }
         if let Some((engine, path)) = &self.containers {
-            match add_containers(engine, path, &mut found).await {
+            match add_containers(engine, path, &readers.containers, &mut found).await {
                 // This machine may have no engine.
                 Ok(()) | Err(EngineError::Connect { .. }) => {}
                 Err(error) => return Err(error),
@@ -150,11 +151,16 @@ fn pidfile_sample(path: &str) -> Sample {
     Sample { phase, pid: pid.unwrap_or(0), ..Sample::default() }
 }
 
-async fn add_containers(engine: &Engine, path: &Path, found: &mut Observation) -> Result<(), EngineError> {
+async fn add_containers(
+    engine: &Engine,
+    path: &Path,
+    with_value: &BTreeSet<String>,
+    found: &mut Observation,
+) -> Result<(), EngineError> {
     for listed in engine.get("/containers/json?all=1").await?.as_array().into_iter().flatten() {
         let sources = listed["Mounts"].as_array().into_iter().flatten().map(|mount| Path::new(text(&mount["Source"])));
         let sources: Vec<&Path> = sources.filter(|source| source.starts_with(path)).collect();
-        if sources.is_empty() {
+        if sources.is_empty() && !with_value.contains(text(&listed["Id"])) {
             continue;
         }
         let container = engine.get(&format!("/containers/{}/json", text(&listed["Id"]))).await?;

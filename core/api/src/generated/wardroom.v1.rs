@@ -1674,7 +1674,7 @@ pub struct MemoryCopy {
     pub location: ::prost::alloc::string::String,
     #[prost(bool, tag = "2")]
     pub ends_with_task: bool,
-    /// the systemd services among the programs
+    /// the systemd services and containers among the programs
     #[prost(string, repeated, tag = "3")]
     pub units: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }

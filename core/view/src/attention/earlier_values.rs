@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
+use wardroom_api::host_files::CONTAINER;
 use wardroom_api::v1::{Executor, FileRecord, Service, ServiceSpec, Task, TaskState};
 
 use super::{About, Check, Findings, Severity};
@@ -81,11 +82,15 @@ fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Tas
     }
     for ((secret, unit), hosts) in hosts {
         let (name, hosts) = (&spec.name, Vec::from_iter(hosts).join(", "));
-        let what = format!("unit {unit} on {hosts} may still use an earlier value of {secret}");
-        let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/{unit}"));
+        let (kind, id, option) = match unit.strip_prefix(CONTAINER) {
+            Some(rest) => ("", rest.split(' ').next().unwrap_or(rest), "--reload-cmd"),
+            None => ("unit ", unit, "--restart-unit"),
+        };
+        let what = format!("{kind}{unit} on {hosts} may still use an earlier value of {secret}");
+        let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/{id}"));
         findings
             .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
-            .why(format!("if it uses the secret, restart it, and name it in --restart-unit of service {name}"))
+            .why(format!("if it uses the secret, restart it, and name it in {option} of service {name}"))
             .command("wardroom help machines");
     }
 }

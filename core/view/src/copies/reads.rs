@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::host_files::IN_VARIABLES;
+use wardroom_api::host_files::{CONTAINER, IN_VARIABLES};
 use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{Executor, FileRecord, FileRecordState, MemoryCopy, Reading, Secret, ServiceSpec, Task};
 use wardroom_api::{ClusterView, service_of};
@@ -76,15 +76,14 @@ pub(crate) fn outdated_in_host_programs<'a>(
     secret: &'a Secret,
 ) -> impl Iterator<Item = &'a FileRecord> {
     let names_program = |copy: &MemoryCopy| {
-        copy.units.iter().any(|unit| !SCHEDULERS.contains(&unit_name(unit)))
-            || ["container ", "process "].iter().any(|kind| copy.location.contains(kind))
+        copy.units.iter().any(|unit| !SCHEDULERS.contains(&unit_name(unit))) || copy.location.contains("process ")
     };
     let copies = other_values_in_memory(view, spec, &secret.id, secret.current);
     copies.filter(move |(_, copy)| names_program(copy)).map(|(file, _)| file)
 }
 
-/// The units that may still have an earlier value of this file, because the service's hook names only other units, or
-/// reloads one that has the value in its variables.
+/// The units and containers that may still have an earlier value of this file, because the service's hook is meant for
+/// others, or reloads a unit that has the value in its variables.
 pub fn units_left_behind<'a>(view: &'a ClusterView, spec: &ServiceSpec, file: &'a FileRecord) -> BTreeSet<&'a str> {
     let Some(hook) = spec.reload_hook() else { return BTreeSet::new() };
     let named: Vec<&str> =
@@ -94,7 +93,12 @@ pub fn units_left_behind<'a>(view: &'a ClusterView, spec: &ServiceSpec, file: &'
         .flat_map(|(_, copy)| &copy.units)
         .filter_map(|unit| {
             let name = unit_name(unit);
-            let is_left_out = !named.is_empty() && !named.contains(&name) && !SCHEDULERS.contains(&name);
+            let is_left_out = if named.is_empty() {
+                // The command would have ended the container, if it had been meant for it.
+                hook.restarts() && name.starts_with(CONTAINER)
+            } else {
+                !named.contains(&name) && !SCHEDULERS.contains(&name)
+            };
             (is_left_out || unit.ends_with(IN_VARIABLES)).then_some(name)
         })
         .collect()
