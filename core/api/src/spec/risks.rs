@@ -20,8 +20,18 @@ impl ServiceSpec {
         self.grants.iter().find(|grant| is_reachable && (grant.uid, grant.gid) != (0, 0))
     }
 
-    /// Returns a warning if an update from `old` to this spec locks a host program out of its files.
-    pub fn lockout_warning(&self, old: &Self) -> Option<String> {
+    /// Warns of the host programs that an update from `old` to this spec stops for good, or locks out of their files.
+    pub fn update_warnings(&self, old: &Self) -> Vec<String> {
+        let named = self.reload_hook().map(|hook| [hook.restarted_units(), hook.reloaded_units()].concat());
+        let is_named = |unit: &str| {
+            named.iter().flatten().any(|other| other.trim_end_matches(".service") == unit.trim_end_matches(".service"))
+        };
+        let dropped = old.reload_hook().into_iter().flat_map(Reload::restarted_units).filter(|unit| !is_named(unit));
+        let warn = |unit| format!("unit {unit}{OUTAGE}the hook leaves it out; to keep it, add --restart-unit {unit}");
+        dropped.map(warn).chain(self.lockout_warning(old)).collect()
+    }
+
+    fn lockout_warning(&self, old: &Self) -> Option<String> {
         let Grant { uid, gid, mode, .. } = old.file_of_host_user()?;
         let Grant { target, .. } = self.grants.iter().find(|grant| grant.mode & 0o6 != 0)?;
         Some(format!(

@@ -90,7 +90,9 @@ fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Tas
         let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/{id}"));
         findings
             .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
-            .why(format!("if it uses the secret, restart it, and name it in {option} of service {name}"))
+            .why(format!(
+                "if it uses the secret, restart it, and name it with the others in {option} of service {name}"
+            ))
             .command("wardroom help machines");
     }
 }

@@ -50,8 +50,14 @@ pub async fn update_with_retry(
         let plan = Plan { grants, ..plan };
         let takes_over =
             spec.take_over_warning().is_some() && service.spec.as_ref().is_some_and(|old| old.run != spec.run);
-        let locks_out = service.spec.as_ref().is_some_and(|old| spec.lockout_warning(old).is_some());
-        if !session.approve_request(Ask::on_terminal_if(takes_over || locks_out), &mut message, plan).await? {
+        let warnings = service.spec.as_ref().map(|old| spec.update_warnings(old)).unwrap_or_default();
+        let ask = Ask::on_terminal_if(takes_over || !warnings.is_empty());
+        if !session.needs_plan(ask)? {
+            for warning in &warnings {
+                session.output.warn(warning);
+            }
+        }
+        if !session.approve_request(ask, &mut message, plan).await? {
             return Ok(None);
         }
 

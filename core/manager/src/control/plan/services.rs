@@ -101,7 +101,7 @@ impl<'a> SpecUpdate<'a> {
         warn_about_outage(&mut plan, 0, state, service, new_spec);
         let (old, new) = (wire::spec_to_proto(state, &service.spec), wire::spec_to_proto(state, new_spec));
         let take_over = new.take_over_warning().filter(|_| old.run != new.run);
-        for text in take_over.into_iter().chain(new.lockout_warning(&old)) {
+        for text in take_over.into_iter().chain(new.update_warnings(&old)) {
             plan.add_check(CheckLevel::Warn, text);
         }
         if service.spec.constraints != new_spec.constraints {
