@@ -44,6 +44,7 @@ fn the_package_works_as_the_manual_says() {
     rollouts::a_container_that_loses_its_mounted_file_fails_the_rotation(m1);
     rollouts::containers_with_a_variable_are_watched_and_others_are_named(m1);
     rollouts::a_new_file_does_not_lock_a_user_out(m1);
+    rollouts::enabled_units_return_with_the_daemon(m1, w1);
     rollouts::a_reload_does_not_verify_variables(m1);
     rollouts::a_unit_is_restarted_on_one_machine_at_a_time_and_watched(&site.machines);
     rollouts::a_process_that_is_down_does_not_block_its_repair(m1);

@@ -160,6 +160,9 @@ ExecStart=sh -c 'cp %d/key /srv/shared/calm; grep -q good %d/key && exec sleep 9
     let result = m1.ok(&format!("{stop} printf good-3 | wardroom secret rotate calm - --yes"));
     assert!(result.contains("(stopped)"), "{result}");
     assert_eq!(m1.ok("systemctl show -P ActiveState calm"), "inactive");
+    let warning = "unit calm is down while the hook leaves it out";
+    assert!(m1.ok("wardroom service update --restart-unit other --plan calm").contains(warning));
+    assert!(m1.ok("wardroom service update --reload-cmd true calm 2>&1").contains(warning));
     m1.ok("wardroom service rm calm; wardroom secret rm calm");
 }
 
@@ -219,4 +222,23 @@ pub(crate) fn containers_with_a_variable_are_watched_and_others_are_named(m1: &M
     assert!(result.contains(&format!("(container {side:.12} may keep the old value")), "{result}");
     m1.wait_until(&format!("wardroom status | grep 'container {side:.12} on m1'"));
     m1.ok(&format!("docker rm -f var {side}; wardroom service rm var; wardroom secret rm var"));
+}
+
+pub(crate) fn enabled_units_return_with_the_daemon(m1: &Machine, w1: &Machine) {
+    for (unit, needs) in [("named", "wardroom-files@named"), ("behind", "named"), ("plain", "wardroom-files@plain")] {
+        let text = format!(
+            "[Unit]\nBindsTo={needs}.service\nAfter={needs}.service\n[Service]\nExecStart=sleep 9999\n\
+             [Install]\nWantedBy=multi-user.target\n"
+        );
+        w1.write(&format!("/etc/systemd/system/{unit}.service"), &text);
+    }
+    let create = "wardroom service create --executor files --constraint node.hostname==w1 --secret back \
+                  --update-monitor 1s";
+    m1.ok("wardroom secret create back --generate 16");
+    m1.ok(&format!("{create} --name named --restart-unit named; {create} --name plain"));
+    w1.ok("systemctl enable --now named behind plain; systemctl stop wardroom; ! systemctl is-active behind plain");
+    w1.ok("systemctl start wardroom");
+    w1.wait_until("for unit in named behind plain; do systemctl is-active $unit; done");
+    w1.ok("systemctl disable --now named behind plain");
+    m1.ok("wardroom service rm named plain; wardroom secret rm back");
 }

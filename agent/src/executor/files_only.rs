@@ -4,7 +4,7 @@
 //! `wardroom run` uses this executor too. Its task ends together with the process that the variable [`FOR_PROCESS`]
 //! identifies. If that process reports [reload results](super::reload_result), they replace a reload hook.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -90,7 +90,11 @@ impl Executor for FilesOnly {
             let files = HeldFiles { dir: job.secrets_dir.clone(), reads: Arc::clone(&job.reads) };
             self.held_files.send_replace(Some(files));
         }
-        Ok(Box::new(FilesTask { job: job.clone(), lifetime, path, run_client, programs: self.programs(job) }))
+        let programs = self.programs(job);
+        if self.service_paths_for(job).is_some_and(|paths| paths.base_dir() == Path::new(unit::UNITS_FILES_DIR)) {
+            programs.restore_bound_units().await;
+        }
+        Ok(Box::new(FilesTask { job: job.clone(), lifetime, path, run_client, programs }))
     }
 
     fn can_adopt(&self) -> bool {

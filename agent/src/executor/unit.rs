@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_millis(UNIT_TIMEOUT_MS);
 
 /// The directory in which the `wardroom-files@.service` units expect each service's files. If a worker uses a different
 /// directory, no systemd unit depends on its files.
-const UNITS_FILES_DIR: &str = "/run/wardroom/files";
+pub(super) const UNITS_FILES_DIR: &str = "/run/wardroom/files";
 
 /// Stops `wardroom-files@NAME.service` for each of the `services`, and with it the units that are bound to it.
 ///

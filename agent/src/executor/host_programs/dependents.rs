@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use super::observe::hook_units;
 use super::stopped_units::StoppedUnits;
 use super::unit_state::UnitState;
 use crate::executor::{Job, unit};
@@ -46,7 +47,30 @@ pub(super) async fn note_running(job: &Job, unit: &str, stopped: &StoppedUnits) 
 
 /// A failure is left to the trial. If the hook failed instead, each of its retries would restart `units`.
 pub(super) async fn start(job: &Job, units: &[String], stopped: &StoppedUnits) {
-    let mut names: Vec<String> = units.iter().flat_map(|unit| stopped.dependents(job, unit)).collect();
+    start_unless_revoked(job, units.iter().flat_map(|unit| stopped.dependents(job, unit)).collect(), stopped).await;
+}
+
+/// A daemon that stops takes down `wardroom-files@` and all that depends on it. Brings back what a boot would start.
+pub(super) async fn restore_bound_units(job: &Job, stopped: &StoppedUnits) {
+    let (files_unit, named) = (format!("wardroom-files@{}.service", job.service.name), hook_units(job));
+    let has_stopped = UnitState::of(&files_unit).await.is_some_and(|state| !state.is_up());
+    // A dependent would start the unit that is to stay stopped.
+    if !has_stopped || named.iter().any(|unit| stopped.stays_stopped(job, unit)) {
+        return;
+    }
+    let mut units = of(&files_unit).await;
+    units.retain(|name, state| {
+        let is_named = named.iter().any(|unit| unit.trim_end_matches(".service") == name.trim_end_matches(".service"));
+        state.is_enabled() && !state.runs_once() && !is_named
+    });
+    match named.first() {
+        // They follow the hook's units, which would otherwise start twice.
+        Some(unit) => units.keys().for_each(|name| stopped.add_dependent(job, unit, name)),
+        None => start_unless_revoked(job, units.into_keys().collect(), stopped).await,
+    }
+}
+
+async fn start_unless_revoked(job: &Job, mut names: Vec<String>, stopped: &StoppedUnits) {
     names.retain(|name| !stopped.is_revoked(name));
     if !names.is_empty()
         && let Err(error) = unit::start("start", &names, job).await

@@ -90,6 +90,10 @@ impl HostPrograms {
         }
     }
 
+    pub(super) async fn restore_bound_units(&self) {
+        dependents::restore_bound_units(&self.observer.job, &self.observer.stopped).await;
+    }
+
     pub(super) async fn prepare_change(&mut self, change: FileChange) -> ProgramHealth {
         *self.interrupted_hook.get_mut() = change.resumes_hook;
         let Observer { job, stopped, .. } = &self.observer;

@@ -67,7 +67,7 @@ impl UnitState {
         may_end && self.get("RemainAfterExit") == "no" && self.get("TriggeredBy").contains(".timer")
     }
 
-    fn is_enabled(&self) -> bool {
+    pub(super) fn is_enabled(&self) -> bool {
         self.get("UnitFileState") == "enabled"
     }
 
