@@ -272,7 +272,8 @@ mod tests {
         };
         assert_eq!(
             table(&[rotation], 361_000, Capabilities::WARDROOM).render(),
-            "ID             SECRET   VERSIONS   PHASE             DELIVERED   STARTED         CAUSE   BY       MESSAGE\n\
+            "ID             SECRET   VERSIONS   PHASE             DELIVERED   STARTED         CAUSE   BY       \
+             MESSAGE\n\
              n8kdc5qz2w0x   db       - -> v3    rolling, paused   1/4         6 minutes ago   age     leader\n"
         );
     }

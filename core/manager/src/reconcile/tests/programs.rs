@@ -114,17 +114,17 @@ fn a_grant_that_crashes_a_unit_reaches_no_other() {
 #[test]
 fn a_rotation_says_that_a_paused_update_holds_its_units() {
     let mut cluster = three_units();
-    cluster.update("web", |spec| spec.run.force += 1);
+    cluster.secret("key");
+    cluster.update("web", |spec| spec.grants.push(TestCluster::grant("key", OnChange::Auto)));
     cluster.settle();
-    let generation = cluster.state.find_service("web").unwrap().generation;
-    let replaced =
-        cluster.live_ids().into_iter().find(|id| cluster.state.tasks()[id].generation == generation).unwrap();
-    cluster.report_health(&replaced, "unit app has exited");
+    let first = cluster.live_ids().remove(0);
+    cluster.report_health(&first, "unit app has exited");
     cluster.settle_in_time();
-    cluster.rotate("db");
+    cluster.report_health(&first, "healthy");
+    let id = cluster.rotate("db");
     cluster.settle_in_time();
-    let rotation = cluster.state.running_rotations().next().unwrap();
-    assert_eq!(rotation.message, "waits for the update of service web, which is paused");
+    assert_eq!(cluster.versions("db"), [2, 1, 1]);
+    assert_eq!(cluster.state.rotations()[&id].message, "waits for the update of service web, which is paused");
 }
 
 #[test]
