@@ -36,6 +36,11 @@ const PROBLEM_ATTRIBUTES: [(Ability, &str); 5] = [
 const RESTART_UNITS_COMMAND: [&str; 3] = ["systemctl", "restart", "--"];
 const RELOAD_UNITS_COMMAND: [&str; 3] = ["systemctl", "reload", "--"];
 
+/// The form in which unit names are compared, because systemd takes `app` to mean `app.service`.
+pub fn short_unit_name(unit: &str) -> &str {
+    unit.trim_end_matches(".service")
+}
+
 impl Ability {
     /// Describes the ability as a phrase that can follow "cannot", such as "run processes".
     pub fn action(self) -> &'static str {

@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_api::host_files::short_unit_name;
+
 use super::observe::hook_units;
 use super::stopped_units::StoppedUnits;
 use super::unit_state::UnitState;
@@ -60,7 +62,7 @@ pub(super) async fn restore_bound_units(job: &Job, stopped: &StoppedUnits) {
     }
     let mut units = of(&files_unit).await;
     units.retain(|name, state| {
-        let is_named = named.iter().any(|unit| unit.trim_end_matches(".service") == name.trim_end_matches(".service"));
+        let is_named = named.iter().any(|unit| short_unit_name(unit) == short_unit_name(name));
         state.is_enabled() && !state.runs_once() && !is_named
     });
     match named.first() {

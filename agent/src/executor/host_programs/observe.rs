@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use serde_json::Value;
 use tokio::time::timeout;
+use wardroom_api::host_files::short_unit_name;
 use wardroom_api::v1::reload::How;
 use wardroom_engine::{Engine, EngineError};
 
@@ -136,7 +137,7 @@ impl Observer {
 /// Whether the reload command names the unit, or the unit names the service's files.
 async fn is_tied_to(unit: &str, job: &Job) -> bool {
     if let Some(How::Command(command)) = job.run.reload.as_ref().and_then(|hook| hook.how.as_ref())
-        && command.words.iter().any(|word| word.trim_end_matches(".service") == unit.trim_end_matches(".service"))
+        && command.words.iter().any(|word| short_unit_name(word) == short_unit_name(unit))
     {
         return true;
     }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
+use wardroom_api::host_files::short_unit_name;
 
 use crate::executor::Job;
 
@@ -64,10 +65,11 @@ impl StoppedUnits {
 
     /// Whether a revocation at any service keeps the unit stopped.
     pub(super) fn is_revoked(&self, unit: &str) -> bool {
-        let suffix = format!("/{}", unit.trim_end_matches(".service"));
-        self.causes.lock().iter().any(|(key, cause)| {
-            matches!(cause, StopCause::Revocation(_)) && key.trim_end_matches(".service").ends_with(&suffix)
-        })
+        let suffix = format!("/{}", short_unit_name(unit));
+        self.causes
+            .lock()
+            .iter()
+            .any(|(key, cause)| matches!(cause, StopCause::Revocation(_)) && short_unit_name(key).ends_with(&suffix))
     }
 
     pub(super) fn set(&self, job: &Job, unit: &str, cause: impl Into<Option<StopCause>>) {

@@ -1,5 +1,6 @@
 //! Predicts the harm that a new secret value can do, for wardroom's services and for those of a Docker Swarm.
 
+use crate::host_files::short_unit_name;
 use crate::v1::{Executor, Grant, MountKind, Plan, Reload, RestartCondition, RollOrder, ServiceSpec};
 use crate::{OUTAGE, TAKE_OVER_LABEL};
 
@@ -23,9 +24,7 @@ impl ServiceSpec {
     /// Warns of the host programs that an update from `old` to this spec stops for good, or locks out of their files.
     pub fn update_warnings(&self, old: &Self) -> Vec<String> {
         let named = self.reload_hook().map(|hook| [hook.restarted_units(), hook.reloaded_units()].concat());
-        let is_named = |unit: &str| {
-            named.iter().flatten().any(|other| other.trim_end_matches(".service") == unit.trim_end_matches(".service"))
-        };
+        let is_named = |unit: &str| named.iter().flatten().any(|other| short_unit_name(other) == short_unit_name(unit));
         let dropped = old.reload_hook().into_iter().flat_map(Reload::restarted_units).filter(|unit| !is_named(unit));
         let warn = |unit| format!("unit {unit}{OUTAGE}the hook leaves it out; to keep it, add --restart-unit {unit}");
         dropped.map(warn).chain(self.lockout_warning(old)).collect()

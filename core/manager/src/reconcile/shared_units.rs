@@ -3,6 +3,7 @@
 
 use std::collections::BTreeSet;
 
+use wardroom_api::host_files::short_unit_name;
 use wardroom_state::State;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::rotation::Rotation;
@@ -32,7 +33,7 @@ fn units(service: &Service) -> BTreeSet<String> {
     }
     let hook = run_spec_to_proto(&service.spec.run).reload.unwrap_or_default();
     let names = hook.restarted_units().iter().chain(hook.reloaded_units());
-    names.map(|name| name.trim_end_matches(".service").to_owned()).collect()
+    names.map(|name| short_unit_name(name).to_owned()).collect()
 }
 
 fn nodes<'a>(state: &'a State, service: &Service) -> BTreeSet<&'a NodeId> {

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::host_files::{CONTAINER, IN_VARIABLES};
+use wardroom_api::host_files::{CONTAINER, IN_VARIABLES, short_unit_name};
 use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{Executor, FileRecord, FileRecordState, MemoryCopy, Reading, Secret, ServiceSpec, Task};
 use wardroom_api::{ClusterView, service_of};
@@ -66,7 +66,7 @@ fn other_values_in_memory<'a>(
 }
 
 fn unit_name(unit: &str) -> &str {
-    unit.trim_end_matches(IN_VARIABLES).trim_end_matches(".service")
+    short_unit_name(unit.trim_end_matches(IN_VARIABLES))
 }
 
 /// The service's files with an earlier value of the secret, which a known host program may still use.
