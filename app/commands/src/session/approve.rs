@@ -104,6 +104,10 @@ impl Session {
         M: Method<Answer: ChangeAnswer>,
     {
         if !self.needs_plan(ask)? {
+            // `--yes` skips the plan, but a rotation must not take a service down unannounced.
+            for secret_id in plan.rotated.iter().flat_map(|rotation| &rotation.secret_ids) {
+                self.rotation_outages(secret_id).await.iter().for_each(|outage| self.output.warn(outage));
+            }
             return Ok(true);
         }
         plan.effects = self.leader_plan(request, plan.kind, &plan.name).await?;
@@ -127,6 +131,12 @@ impl Session {
         }
         let answer = self.call_about(request, kind, reference).await?;
         Ok(answer.outcome().plan.unwrap_or_default())
+    }
+
+    /// The outages that the plan of a rotation warns of. There are none if the rotation would be refused.
+    pub async fn rotation_outages(&self, secret_id: &str) -> Vec<String> {
+        let rotate = v1::RotateSecretRequest { reference: secret_id.to_owned(), ..Default::default() };
+        self.leader_plan(&rotate, Kind::Secret, secret_id).await.unwrap_or_default().outages().collect()
     }
 
     /// Passes the plan to the front end with what is needed to display it. Returns whether to make the change.

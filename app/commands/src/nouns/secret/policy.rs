@@ -285,10 +285,7 @@ async fn scheduled_outages(secret: &v1::Secret, request: &v1::UpdateSecretReques
     if request.schedule.is_none() && (secret.schedule.is_none() || request.max_age_ms.unwrap_or(0) == 0) {
         return Vec::new();
     }
-    let rotate = v1::RotateSecretRequest { reference: secret.id.clone(), ..Default::default() };
-    // The settings can be changed even while a rotation would be refused.
-    let plan = session.leader_plan(&rotate, Kind::Secret, &secret.name).await.unwrap_or_default();
-    plan.outages().map(|outage| format!("in each rotation: {outage}")).collect()
+    session.rotation_outages(&secret.id).await.iter().map(|outage| format!("in each rotation: {outage}")).collect()
 }
 
 /// `secret update`: changes a secret's settings but not its value, and prints any new time limits.
