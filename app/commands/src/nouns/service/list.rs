@@ -136,7 +136,9 @@ async fn read_statuses(session: &Session) -> Result<StatusByService, Report> {
 fn replica_status(view: &ClusterView, service: &v1::Service, tasks: &[&v1::Task]) -> ReplicaStatus {
     // The outcome of the service's last update counts, however old it is.
     let status = service_status::evaluate(view, service, tasks, None, time::now_ms());
-    let desired_tasks = tasks.iter().filter(|task| task.desired() == TaskState::Running);
+    // The task of a removed node is never told to stop.
+    let is_desired = |task: &&&v1::Task| task.desired() == TaskState::Running && task.state() != TaskState::Orphaned;
+    let desired_tasks = tasks.iter().filter(is_desired);
     ReplicaStatus {
         running_tasks: desired_tasks.clone().filter(|task| wardroom_view::members::is_task_running(view, task)).count(),
         desired_tasks: desired_tasks.count(),
