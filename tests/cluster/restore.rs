@@ -1,11 +1,11 @@
-//! Checks that a backup contains every acknowledged write. The backup is created under load, verified, and restored on
-//! new machines.
+//! Checks that a backup contains every acknowledged write, and that a restore harms no machine of the old cluster.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
 
 use harness::canary::Canary;
 use harness::netns::namespaces_or_skip;
+use harness::process::CommandOutput;
 use harness::until::{StopOnDrop, until};
 
 use crate::cluster::namespaces::Machines;
@@ -90,4 +90,85 @@ fn a_backup_taken_under_load_restores_everything_acknowledged() {
     fresh.serve("web", "db", 1, &["--constraint", "node.role==worker"]);
     fresh.wait_files("web", "db", 1, VALUE);
     assert_eq!(fresh.all[0].ask(&["audit", "ls"]).unwrap()["chain"], "unbroken");
+}
+
+fn back_up(machines: &Machines) -> String {
+    let path = machines.dir.path().join("backup.age").to_str().unwrap().to_owned();
+    machines.all[0].feed(&["backup", "create", "--passphrase-file", "-", &path], PASSPHRASE).ok();
+    path
+}
+
+/// Restores a backup on the first machine, at its old address.
+fn restore(machines: &Machines, path: &str) -> CommandOutput {
+    let first = &machines.all[0];
+    first.feed(&["backup", "restore", "--passphrase-file", "-", "--advertise-addr", &first.address, path], PASSPHRASE)
+}
+
+fn wait_until_left_behind(machines: &Machines, name: &str) {
+    until(&format!("doctor on {name} reports the restore"), || {
+        let doctor = machines.named(name).run(&["doctor"]);
+        (doctor.code != 0 && doctor.out.contains("restored or forced")).then_some(())
+    });
+}
+
+#[test]
+fn a_restore_does_not_make_the_old_managers_delete_their_data() {
+    if !namespaces_or_skip("a_restore_does_not_make_the_old_managers_delete_their_data") {
+        return;
+    }
+    // The backup has m2 as a manager, and w3 as a worker.
+    let mut machines = Machines::cluster(&["m1", "m2", "w3"]);
+    let backup = back_up(&machines);
+    machines.manager().run(&["node", "promote", "w3"]).ok();
+    machines.wait_node("w3", |node| node["manager_status"] == "reachable");
+    machines.manager().feed(&["secret", "create", "newer", "-"], VALUE).ok();
+    machines.named("m1").run(&["swarm", "leave", "--force"]).ok();
+    let refused = restore(&machines, &backup);
+    assert!(refused.code != 0 && refused.err.contains("still has running managers"), "{}", refused.err);
+
+    machines.named_mut("m2").kill();
+    machines.named_mut("w3").kill();
+    restore(&machines, &backup).ok();
+    machines.named("m1").run(&["swarm", "update", "--old-cluster-gone"]).ok();
+    // Each returns alone, so that it has no leader of its own to contradict the restored one.
+    for name in ["m2", "w3"] {
+        machines.named_mut(name).start();
+        wait_until_left_behind(&machines, name);
+        machines.named_mut(name).kill();
+    }
+    machines.named_mut("m2").start();
+    machines.named_mut("w3").start();
+    until("the old cluster has its data", || machines.named("m2").ask(&["secret", "inspect", "newer"]));
+
+    machines.named_mut("w3").kill();
+    wait_until_left_behind(&machines, "m2");
+    let names_m2 = || machines.named("m1").run(&["status"]).out.contains("former node m2");
+    assert!(names_m2());
+    machines.named("m2").run(&["swarm", "leave", "--force"]).ok();
+    assert!(!names_m2());
+}
+
+#[test]
+fn a_worker_that_joined_after_the_backup_is_reported_until_it_leaves() {
+    if !namespaces_or_skip("a_worker_that_joined_after_the_backup_is_reported_until_it_leaves") {
+        return;
+    }
+    let machines = Machines::alone(&["m1", "w1"]);
+    machines.init(0);
+    let manager = machines.named("m1");
+    manager.feed(&["secret", "create", "db", "-"], VALUE).ok();
+    let backup = back_up(&machines);
+    machines.join(1);
+    machines.serve("web", "db", 1, &["--constraint", "node.role==worker"]);
+    let file = machines.file(&machines.wait_files("web", "db", 1, VALUE)[0], "db").unwrap();
+    manager.run(&["swarm", "leave", "--force"]).ok();
+    restore(&machines, &backup).ok();
+
+    wait_until_left_behind(&machines, "w1");
+    let names_w1 = || manager.run(&["status"]).out.contains("former node w1");
+    assert!(names_w1());
+    manager.run(&["secret", "revoke", "db", "--yes"]).refused(1, &["tasks on w1, which joined after"]);
+    assert!(file.exists(), "its tasks keep running");
+    machines.named("w1").run(&["swarm", "leave"]).ok();
+    assert!(!file.exists() && !names_w1());
 }

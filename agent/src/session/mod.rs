@@ -86,6 +86,8 @@ enum SessionEnd {
     Broken(SessionError),
     /// This node was removed from the cluster. Contains the manager's message.
     Removed(String),
+    /// The manager's cluster was restored or forced without this node.
+    LeftBehind,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -121,6 +123,9 @@ impl From<Status> for SessionEnd {
         if let Some(message) = removal_message(&status) {
             return Self::Removed(message);
         }
+        if CallError::from(status.clone()).cause() == Some(Cause::NodeLeftBehind) {
+            return Self::LeftBehind;
+        }
         if let Some(leader) = status.metadata().get(LEADER_KEY)
             && let Ok(address) = leader.to_str()
         {
@@ -150,6 +155,9 @@ pub struct Instructions {
     pub managers: Vec<String>,
     /// The manager's message, if this node was removed from the cluster. No task runs and no secret is held any more.
     pub removed: Option<String>,
+    /// The address of a manager whose cluster was restored or forced without this node, until a session opens. Tasks
+    /// keep running, because the node's own cluster may still exist.
+    pub left_behind_by: Option<String>,
 }
 
 impl Instructions {
@@ -165,6 +173,7 @@ impl Instructions {
         let needs_role_change = desired_role != Some(role);
         self.desired_role = if needs_role_change { desired_role } else { None };
         self.renew = message.renew;
+        self.left_behind_by = None;
         // Fields that the message leaves out keep their value.
         if !message.roots_pem.is_empty() {
             self.roots_pem.clone_from(&message.roots_pem);
@@ -231,6 +240,13 @@ impl SessionKeeper {
                     let reason = error.to_string();
                     tracing::info!(manager = address, reason, "the session with this manager failed or ended");
                     self.managers.lock().note_failure(&address);
+                }
+                SessionEnd::LeftBehind => {
+                    self.managers.lock().note_failure(&address);
+                    if self.instructions.borrow().left_behind_by.is_none() {
+                        tracing::warn!(manager = address, "this manager's cluster was restored without this node");
+                        self.instructions.send_modify(|instructions| instructions.left_behind_by = Some(address));
+                    }
                 }
                 SessionEnd::Removed(message) => return message,
             }

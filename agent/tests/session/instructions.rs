@@ -35,6 +35,7 @@ async fn the_managers_instructions_are_available_to_the_program() {
         renew: true,
         managers: vec!["m1:2377".into(), "m2:2377".into()],
         removed: None,
+        left_behind_by: None,
     };
     assert_eq!(instructed, expected);
     assert_eq!(leader.read(|received| received.version.clone()), "1.2.3");

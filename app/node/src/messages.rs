@@ -52,6 +52,25 @@ pub fn locked_message(surviving_tasks: usize) -> String {
     format!("{LOCKED} This manager keeps {tasks} running; {their} files cannot be revoked until it is unlocked.")
 }
 
+/// Returns the status of a node that the manager at `address` refuses after a restore or a forced new cluster.
+pub fn left_behind(address: &str) -> String {
+    format!(
+        "the manager at {address} was restored or forced without this node, whose tasks keep their values; if the old \
+         cluster is gone for good, run `wardroom swarm leave --force` here, which stops its tasks and deletes its \
+         data, and join again"
+    )
+}
+
+/// Returns the error for a restore at the address of a manager whose `running` peers still respond.
+pub fn old_managers_running(running: &[String]) -> String {
+    format!(
+        "nothing was restored, because the cluster still has running managers, with newer data than the backup: {}. To \
+         keep that data, see \"Lost managers\" in `wardroom help recovery`. To go back to the backup, first stop those \
+         managers",
+        running.join(", ")
+    )
+}
+
 /// Returns the error for a command that needs a manager, on a node that has no manager ready to answer it.
 pub fn no_manager_error(status: &NodeStatus) -> Refusal {
     match (&status.membership, status.role) {

@@ -38,7 +38,7 @@ mod methods;
 pub use audit_filter::service_of;
 pub use backoff::Backoff;
 pub use call_error::{
-    CallError, CallKind, Cause, Condition, LOCKED, NO_LEADER, NOT_LEADER, ObjectKind, Obstacle, WRONG_KEY,
+    CallError, CallKind, Cause, Condition, LEFT_BEHIND, LOCKED, NO_LEADER, NOT_LEADER, ObjectKind, Obstacle, WRONG_KEY,
     cause_at_source, is_not_leader, not_on_docker_swarm, source_error,
 };
 pub use client::{CallFuture, Client};

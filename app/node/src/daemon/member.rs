@@ -154,6 +154,9 @@ impl Member {
             return MembershipState::Error(error.clone());
         }
 
+        if let Some(address) = self.instructions().left_behind_by {
+            return MembershipState::Error(messages::left_behind(&address));
+        }
         let is_active = match self.manifest.role {
             NodeRole::Manager => self.is_voter,
             NodeRole::Worker => self.has_connected,

@@ -30,7 +30,8 @@ pub enum NeededAction {
     /// Stop, because the cluster has removed this node. Contains the manager's message.
     AcceptRemoval(String),
     /// Keep running, although some manager says that this node was removed. The node's own manager is still a working
-    /// Raft member, so the message must come from a separate cluster that was split off with `--force-new-cluster`.
+    /// Raft member, so the message must come from a cluster that an earlier release split off with
+    /// `--force-new-cluster`.
     IgnoreRemoval,
 }
 

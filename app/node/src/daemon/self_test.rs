@@ -71,7 +71,7 @@ pub async fn run_on_request(
 }
 
 /// Tries a TLS handshake with the manager at `address`. If it succeeds, the `problem` in the result is empty.
-async fn probe_manager(net: &dyn Net, tls: &NodeTls, address: String) -> v1::ManagerContact {
+pub async fn probe_manager(net: &dyn Net, tls: &NodeTls, address: String) -> v1::ManagerContact {
     let connect = async {
         let stream = net.connect(&address).await.map_err(|error| error.to_string())?;
         tls.connect(stream, ExpectPeer::AnyManager).await.map_err(|error| error.to_string())

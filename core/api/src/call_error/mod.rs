@@ -113,10 +113,16 @@ pub enum Cause {
     UnknownJoinToken,
     RunnerTokenExpired,
     NodeRemoved,
+    /// The cluster was restored or forced without the calling node, whose own cluster may still be running.
+    NodeLeftBehind,
     WrongUnlockKey,
     NotAManager,
     NoLeader,
 }
+
+/// Follows the name of a node in the message of [`Cause::NodeLeftBehind`]. It must not read like a removal, upon which
+/// nodes of all releases stop their tasks and delete their data.
+pub const LEFT_BEHIND: &str = "is not a node of this cluster, which was restored or forced without it";
 
 /// Returns the error message for a feature that a Docker Swarm lacks. The message also says how to get the feature.
 pub fn not_on_docker_swarm(feature: &str) -> String {
@@ -201,6 +207,9 @@ impl CallError {
             }
             Self::PermissionDenied(text) if text.contains("was removed from swarm") => Cause::NodeRemoved,
             Self::PermissionDenied(text) if text.starts_with(WRONG_KEY) => Cause::WrongUnlockKey,
+            Self::PermissionDenied(text) | Self::Precondition(text) if text.ends_with(LEFT_BEHIND) => {
+                Cause::NodeLeftBehind
+            }
             Self::Precondition(text) if text.starts_with("the token of runner ") => Cause::RunnerTokenExpired,
             Self::Precondition(text) if text.starts_with("This node is not a swarm manager") => Cause::NotAManager,
             Self::NoQuorum(text) if text.contains(NO_LEADER) => Cause::NoLeader,

@@ -28,6 +28,8 @@ pub(crate) enum Denial {
     OperatorRemoved { name: String },
     #[error("Permission denied: node {id} was removed from swarm")]
     NodeRemoved { id: String },
+    #[error("Permission denied: node {id} {}", wardroom_api::LEFT_BEHIND)]
+    OldManager { id: String },
 }
 
 impl Denial {
@@ -51,6 +53,8 @@ mod tests {
     fn a_node_recognises_its_removal() {
         let denial = Denial::NodeRemoved { id: "n1".into() };
         assert_eq!(CallError::PermissionDenied(denial.to_string()).cause(), Some(Cause::NodeRemoved));
+        let denial = Denial::OldManager { id: "n1".into() };
+        assert_eq!(CallError::PermissionDenied(denial.to_string()).cause(), Some(Cause::NodeLeftBehind));
     }
 
     #[test]

@@ -29,4 +29,5 @@ pub(crate) mod authorize;
 pub(crate) mod caller;
 pub(crate) mod denial;
 pub(crate) mod member;
+pub(crate) mod own_node;
 pub(crate) mod team_rules;

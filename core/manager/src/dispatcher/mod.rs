@@ -28,6 +28,7 @@ use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::{Node, NodeState};
 
 use crate::auth::caller::Caller;
+use crate::auth::own_node::own_node;
 use crate::context::Context;
 use crate::context::sessions::SessionError;
 use crate::context::sessions::heartbeat_ms;
@@ -69,13 +70,23 @@ impl DispatcherHandler {
     /// Identifies the node that makes the call. Fails if the caller is not a node of this cluster.
     fn calling_node<T>(&self, request: &Request<T>) -> Result<(NodeId, Actor), Failure> {
         let caller = Caller::from_request(request);
-        if let Some(node) = caller.identity.node_id().map(NodeId::new)
-            && self.context.replica.read(|state| state.nodes().contains_key(&node))
-        {
-            return Ok((node, caller.actor()));
+        let node = self.context.replica.read(|state| own_node(state, &caller.identity).map(|node| node.id.clone()));
+        Ok((node.map_err(|error| Failure::precondition(error.to_string()))?, caller.actor()))
+    }
+
+    /// Records a node that joined after the backup from which the cluster was restored, because its tasks keep their
+    /// values. Only a confirmed leader may call this: a follower may not have heard of a new node yet.
+    async fn record_if_unknown(&self, node: &NodeId, request: &Request<v1::SessionRequest>) {
+        let needs_record = self.context.replica.read(|state| {
+            let is_recorded = state.nodes().contains_key(node) || state.suspect_machines().contains_key(node);
+            !is_recorded && !state.is_subject_removed(node.as_str()) && state.supports(Feature::UNKNOWN_NODES)
+        });
+        if needs_record {
+            let command = Command::NoteUnknownNode { node: node.clone(), hostname: request.get_ref().hostname.clone() };
+            if let Err(error) = self.context.proposer.propose(Caller::from_request(request).actor(), command).await {
+                tracing::warn!(%node, %error, "could not record an unknown node");
+            }
         }
-        let name = caller.identity.actor_name();
-        Err(Failure::precondition(format!("{name} is not a node of this cluster; join it first")))
     }
 
     /// Converts a session error to the error that the worker receives.
@@ -201,11 +212,15 @@ impl Dispatcher for DispatcherHandler {
     type AssignmentsStream = BoxStream<'static, Result<v1::AssignmentsMessage, Status>>;
 
     async fn session(&self, request: Request<v1::SessionRequest>) -> Result<Response<Self::SessionStream>, Status> {
-        let (node, actor) = self.calling_node(&request)?;
+        let Some(node) = Caller::from_request(&request).identity.node_id().map(NodeId::new) else {
+            return Err(Failure::precondition("only a node can open a session").into());
+        };
         let sessions = &self.context.tables.sessions;
         // Apply the node's rate limit before asking a quorum.
         sessions.admit_registration(&node, Instant::now()).map_err(|error| self.session_failure(&node, error))?;
         self.confirm_leadership().await?;
+        self.record_if_unknown(&node, &request).await;
+        let (node, actor) = self.calling_node(&request)?;
 
         let session_id = self.context.new_id();
         let session_end_token = sessions

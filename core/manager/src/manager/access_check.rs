@@ -2,6 +2,7 @@
 
 use http::{HeaderMap, Request};
 use tonic::Status;
+use wardroom_api::{Method, v1};
 use wardroom_ca::RefusedNodes;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::Node;
@@ -45,7 +46,7 @@ impl AccessCheck {
             Some(peer) => peer.clone(),
             None => Caller::new(Identity::Nobody, "unknown"),
         };
-        if let Err(denial) = self.check_peer(&peer, request.headers()) {
+        if let Err(denial) = self.check_peer(&peer, path, request.headers()) {
             return Err(self.deny(&peer, path, &denial, 1));
         }
 
@@ -74,8 +75,8 @@ impl AccessCheck {
     ///
     /// A manager may forward calls for others only if the cluster state lists it as a manager. An unlisted manager may
     /// still make its own calls, because it may have joined so recently that this manager does not know of it yet.
-    fn check_peer(&self, peer: &Caller, headers: &HeaderMap) -> Result<(), Denial> {
-        self.check_belongs_to_cluster(peer)?;
+    fn check_peer(&self, peer: &Caller, path: &str, headers: &HeaderMap) -> Result<(), Denial> {
+        self.check_belongs_to_cluster(peer, path)?;
         let is_forwarded = headers.contains_key(ACTOR_HEADER);
         if let Identity::Manager(id) = &peer.identity
             && is_forwarded
@@ -88,7 +89,7 @@ impl AccessCheck {
 
     /// Checks that the original caller belongs to the cluster, and has a role that may call the method at `path`.
     fn check_caller(&self, caller: &Caller, path: &str) -> Result<(), Denial> {
-        self.check_belongs_to_cluster(caller)?;
+        self.check_belongs_to_cluster(caller, path)?;
         authorize::check(path, caller)
     }
 
@@ -98,7 +99,7 @@ impl AccessCheck {
 
     /// Refuses Unix users who have no role, and nodes and operators that were removed. A removed caller still has a
     /// valid certificate, and for a moment may still have an open connection.
-    fn check_belongs_to_cluster(&self, caller: &Caller) -> Result<(), Denial> {
+    fn check_belongs_to_cluster(&self, caller: &Caller, path: &str) -> Result<(), Denial> {
         if let Identity::Unlisted(_) = caller.identity
             && let Some(user) = caller.group_user()
         {
@@ -111,10 +112,14 @@ impl AccessCheck {
         if let Some(id) = caller.subject.as_deref()
             && self.removed.contains(id)
         {
-            return Err(match &caller.identity {
-                Identity::Operator(_, name) => Denial::OperatorRemoved { name: name.clone() },
-                _ => Denial::NodeRemoved { id: id.to_owned() },
-            });
+            let is_old_manager = self.replica.read(|state| state.is_manager_of_old_cluster(&NodeId::new(id)));
+            return match &caller.identity {
+                Identity::Operator(_, name) => Err(Denial::OperatorRemoved { name: name.clone() }),
+                // Its departure is the only proof that its copy of the state is gone.
+                _ if is_old_manager && path == v1::DepartRequest::PATH => Ok(()),
+                _ if is_old_manager => Err(Denial::OldManager { id: id.to_owned() }),
+                _ => Err(Denial::NodeRemoved { id: id.to_owned() }),
+            };
         }
         Ok(())
     }

@@ -102,6 +102,7 @@ fn must_be_recorded(command: &Command) -> bool {
             | Command::ReportWithSyncing { .. }
             | Command::ReportWithMemory { .. }
             | Command::SetNodeState { .. }
+            | Command::NoteUnknownNode { .. }
             | Command::RecordKeys { .. }
             | Command::NoteAccess { .. }
     )

@@ -242,6 +242,8 @@ fn dispatch(transaction: &mut Transaction<'_>, command: &Command) -> Result<(), 
         Command::WriteOffMachines { nodes, values, reason } => {
             suspect_machine::write_off(transaction, nodes, values.as_ref(), reason);
         }
+        Command::NoteUnknownNode { node, hostname } => suspect_machine::add_unknown_node(transaction, node, hostname)?,
+        Command::NoteUnknownNodeLeft { node } => suspect_machine::note_unknown_node_left(transaction, node),
         Command::Retire { secret, change } => secret::retire::apply(transaction, secret, change)?,
         Command::Credential(change) => secret::credential::apply(transaction, change)?,
         Command::SetRotateHours { secret, hours } => secret::set_rotate_hours(transaction, secret, hours.as_deref())?,

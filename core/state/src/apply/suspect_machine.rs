@@ -1,7 +1,7 @@
 //! Tracks suspect machines, which may hold secret values although no file record says so.
 //!
 //! A former manager has a copy of the whole state on its disk. After a restore, a worker may have files that were
-//! delivered after the backup was made.
+//! delivered after the backup was made, and the state may lack the whole node.
 //!
 //! # Guarantees
 //!
@@ -25,7 +25,9 @@ use crate::event::ObjectKey;
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::NodeId;
 use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine, Suspicion};
+use crate::refusal::Refusal;
 use crate::store::indexes::SUSPECT_MACHINES;
+use crate::validate;
 
 /// Records that a manager that is being demoted or removed may still hold secret values. It keeps its copy of the state
 /// until it learns that it is no longer a manager.
@@ -58,6 +60,30 @@ pub(super) fn suspect_all_workers(transaction: &mut Transaction<'_>, since_ms: i
             _ => Suspicion::NotReported,
         };
         add(transaction, id, transaction.hostname(id), since_ms, suspicion);
+    }
+}
+
+/// Records a machine that has contacted the cluster with the certificate of a node that the state does not know.
+pub(super) fn add_unknown_node(transaction: &mut Transaction<'_>, id: &NodeId, hostname: &str) -> Result<(), Refusal> {
+    validate::hostname(hostname)?;
+    let state = &*transaction.state;
+    if state.nodes().contains_key(id) || state.suspect_machines().contains_key(id) {
+        return Ok(());
+    }
+    // This cluster has sent it nothing, so it cannot have a value that is newer than the restore.
+    let confirmed_at_ms = Some(state.restore_confirmed_at_ms()).filter(|at_ms| *at_ms > 0);
+    let since_ms = state.outside_held_since_ms().or(confirmed_at_ms).unwrap_or(transaction.now_ms);
+    add(transaction, id, hostname.to_owned(), since_ms, Suspicion::UnknownNode);
+    transaction.audit("node.unknown", hostname, "it joined after the restored backup");
+    Ok(())
+}
+
+/// Notes the departure of a suspect machine that is not a node.
+pub(super) fn note_unknown_node_left(transaction: &mut Transaction<'_>, id: &NodeId) {
+    if let Some(machine) = transaction.state.suspect_machines().get(id) {
+        let hostname = machine.hostname.clone();
+        transaction.audit("node.unknown", hostname, "it has left, and erased its data");
+        clear_suspicion(transaction, id);
     }
 }
 

@@ -43,7 +43,7 @@ impl Command {
     /// The oldest format that can encode the command.
     pub fn format(&self) -> u8 {
         match self {
-            Self::ReportWithMemory { .. } => 9,
+            Self::ReportWithMemory { .. } | Self::NoteUnknownNode { .. } | Self::NoteUnknownNodeLeft { .. } => 9,
             Self::Credential(change) => change.format(),
             Self::SetRotateHours { .. } | Self::ReportWithSyncing { .. } => 8,
             Self::WriteOffMachines { .. }

@@ -289,6 +289,10 @@ pub enum Command {
         syncing: BTreeMap<TaskId, Syncing>,
         memory: Vec<MemoryReceipt>,
     },
+    /// Records that a machine has a certificate of this cluster, although a restore has lost the record of its node.
+    NoteUnknownNode { node: NodeId, hostname: String },
+    /// Records that a machine whose node a restore has lost or removed is erasing its data, in order to leave.
+    NoteUnknownNodeLeft { node: NodeId },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

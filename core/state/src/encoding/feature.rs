@@ -104,6 +104,8 @@ impl Feature {
     pub const MONITORED_PROGRAMS: Self = Self(9);
     /// A files service can have a health check for the programs of its hosts.
     pub const HOST_HEALTH_CHECKS: Self = Self(9);
+    /// The state records the machines that contact a restored cluster although it does not know them.
+    pub const UNKNOWN_NODES: Self = Self(9);
 
     pub fn is_in(self, format: impl Into<u32>) -> bool {
         format.into() >= u32::from(self.0)

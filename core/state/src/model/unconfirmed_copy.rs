@@ -154,6 +154,8 @@ pub enum Suspicion {
     /// After a restore from a backup or from a single manager, the worker has reported these secret files, of which the
     /// restored state has no record. It has not erased them yet.
     UnknownFiles(BTreeSet<FileRecordKey>),
+    /// The machine has a certificate of this cluster, but it joined after the backup that was restored.
+    UnknownNode,
 }
 
 /// One version of a secret, or all of them.
@@ -178,6 +180,7 @@ impl SuspectMachine {
             Suspicion::FormerManager => format!("the disk of the former manager {hostname}"),
             Suspicion::NotReported => format!("{hostname}, which has not reported since the cluster was restored"),
             Suspicion::UnknownFiles(_) => format!("tasks on {hostname} from before the cluster was restored"),
+            Suspicion::UnknownNode => format!("tasks on {hostname}, which joined after the restored backup"),
         }
     }
 }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{NodeId, SecretId, TaskId};
+use crate::model::node::NO_RAFT_ID;
 use crate::model::service::Service;
 use crate::model::task::Task;
-use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine, SwarmCopy, Syncing, UnconfirmedCopy};
+use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine, Suspicion, SwarmCopy, Syncing, UnconfirmedCopy};
 use crate::store::State;
 
 impl State {
@@ -62,6 +63,17 @@ impl State {
     /// confirm an erasure.
     pub fn lost_machines(&self) -> impl Iterator<Item = (&NodeId, &SuspectMachine)> {
         self.suspect_machines().iter().filter(|(id, _)| !self.nodes().contains_key(*id))
+    }
+
+    /// Whether a node that has a manager's certificate is a manager of the cluster from before a restore or a forced
+    /// new cluster. That cluster may still run, and its managers may have the only copy of the latest changes, so this
+    /// cluster must neither remove nor demote them: they would delete their data.
+    pub fn is_manager_of_old_cluster(&self, id: &NodeId) -> bool {
+        // Only a forced new cluster removes a manager without demoting it first.
+        let was_dropped = self.removed().get(id.as_str()).is_some_and(|tombstone| tombstone.raft_id != NO_RAFT_ID);
+        let was_promoted_later = self.nodes().get(id).is_some_and(|node| !node.is_in_raft())
+            && self.suspect_machines().get(id).is_some_and(|machine| machine.suspicion == Suspicion::NotReported);
+        was_dropped || was_promoted_later
     }
 
     /// Whether a machine whose contents are unknown, such as a former manager, may hold any of the versions in

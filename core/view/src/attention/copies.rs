@@ -25,7 +25,7 @@ fn report_removed_machines(view: &ClusterView, findings: &mut Findings) {
     for machine in copies::suspect_machines(view).filter(|machine| copies::is_machine_removed(view, machine)) {
         let hostname = &machine.hostname;
         let what = format!(
-            "the removed node {hostname} may still hold every secret that existed before {}",
+            "the former node {hostname} may still hold every secret that existed before {}",
             time::day_and_minute(machine.since_ms)
         );
         findings

@@ -49,6 +49,7 @@ const VERBS: &[(&str, &str)] = &[
     ("node.rm", "removed"),
     ("node.role", "changed the role of"),
     ("node.state", "reported"),
+    ("node.unknown", "reported the unknown node"),
     ("node.write-off", "wrote off all copies on"),
     ("operator.add", "added"),
     ("operator.rm", "removed"),

@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use futures_util::future::join_all;
 use wardroom_api::v1;
 use wardroom_ca::{JoinToken, NodeTls};
 use wardroom_keys::{MasterKey, Random, SecretBytes};
@@ -15,6 +16,7 @@ use wardroom_manager::{Manager, NewClusterSource, decrypt_root, force_new_cluste
 
 use super::init::{Addresses, ListenPort, init_response, restored_keyring};
 use super::resume::start_agent;
+use crate::daemon::self_test::probe_manager;
 use crate::daemon::supervisor::{Node, Supervisor, stop_agent};
 use crate::files::key_store::OpenManagerKeys;
 use crate::files::manifest::{Manifest, NO_RAFT_ID, NodeRole, Phase};
@@ -226,6 +228,8 @@ impl Supervisor {
         let Some(master_key) = MasterKey::from_bytes(&backup.master_key) else {
             return Err(unusable_backup_error("the backup has no master key"));
         };
+        let issuer = Issuer::new(decrypt_root(&master_key, &cluster).map_err(|error| to_report(&error))?, &cluster);
+        self.check_takes_no_live_address(&backup.state, &manifest, &issuer).await?;
         let response = v1::RestoreResponse {
             node_id: manifest.node_id.clone(),
             index: backup.index,
@@ -244,12 +248,37 @@ impl Supervisor {
         let source = NewClusterSource::State(Box::new(backup.state));
         force_new_cluster(&config, keys.keyring(), &dependencies, source).await.map_err(|error| to_report(&error))?;
 
-        let root = decrypt_root(&master_key, &cluster).map_err(|error| to_report(&error))?;
-        let manager = self.start_first_manager(&manifest, &keys, &Issuer::new(root, &cluster)).await?;
+        let manager = self.start_first_manager(&manifest, &keys, &issuer).await?;
         self.remove_other_managers(&manager, &manifest, actor).await?;
         tracing::warn!(cluster = manifest.cluster_id, index = response.index, "a cluster was restored from a backup");
         self.activate_cluster(manifest)?;
         Ok(response)
+    }
+
+    /// Refuses a restore at the address of one of the backup's managers while another of them runs. The workers of the
+    /// running cluster would connect to the restored one, and get its outdated values.
+    async fn check_takes_no_live_address(
+        &self,
+        backup: &State,
+        manifest: &Manifest,
+        issuer: &Issuer,
+    ) -> Result<(), Refusal> {
+        let (replaced, others): (Vec<_>, Vec<_>) = backup.managers().partition(|old| old.address == manifest.advertise);
+        if replaced.is_empty() {
+            return Ok(());
+        }
+        let environment = &self.environment;
+        let (files, _) = issuer
+            .issue(&manifest.node_id, wardroom_ca::Role::Manager, environment.clock.now_ms(), &*environment.random)
+            .map_err(|error| to_report(&error))?;
+        let tls = environment.tls(&files)?;
+        let probes = others.iter().map(|old| probe_manager(&*environment.net, &tls, old.address.clone()));
+        let contacts = join_all(probes).await.into_iter().zip(&others);
+        let running: Vec<String> = contacts
+            .filter(|(contact, _)| contact.problem.is_empty())
+            .map(|(_, old)| format!("{} at {}", old.hostname, old.address))
+            .collect();
+        if running.is_empty() { Ok(()) } else { Err(Refusal::wrong_state(messages::old_managers_running(&running))) }
     }
 }
 

@@ -10,7 +10,7 @@ use wardroom_manager::{Manager, StatusEntry};
 use wardroom_report::Report;
 
 use crate::daemon::member::Member;
-use crate::daemon::reconcile::manager_addresses;
+use crate::daemon::reconcile::{manager_addresses, merge_addresses};
 use crate::daemon::supervisor::{Node, Supervisor};
 use crate::files::manifest::{Manifest, NodeRole, Phase};
 use crate::messages::{self, ManagerCounts};
@@ -67,10 +67,12 @@ impl Supervisor {
     /// from this node.
     async fn notify_managers_and_stop(&mut self) {
         self.router.remove_manager();
+        // A restored cluster lists this machine until it hears of its departure, and the old managers may be gone.
+        let restored = self.require_member().ok().and_then(|member| member.instructions().left_behind_by);
         self.end_tasks().await;
         let Node::Member(member) = &mut self.node else { return };
-        if !is_only_manager(member) {
-            let addresses = manager_addresses(member);
+        if restored.is_some() || !is_only_manager(member) {
+            let addresses = merge_addresses(restored.as_slice(), &manager_addresses(member));
             let call = manager_client::call(&*self.environment.net, &member.tls, &addresses, &v1::DepartRequest {});
             match tokio::time::timeout(DEPARTURE_TIMEOUT, call).await {
                 Ok(Ok(_)) => {}

@@ -8,8 +8,9 @@ use wardroom_api::v1;
 use wardroom_api::v1::ca_server::Ca;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::NodeId;
-use wardroom_state::model::node::{Node, NodeState};
+use wardroom_state::model::node::NodeState;
 
+use crate::auth::own_node::own_node;
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
 use crate::control::forward;
@@ -35,7 +36,8 @@ impl Ca for CaHandler {
 
 /// Issues a new certificate to the calling node, and records its address if that has changed.
 async fn renew(call: Call, request: v1::RenewRequest) -> CallResult<v1::RenewResponse> {
-    let node = calling_node(&call)?;
+    let node = call.replica.read(|state| own_node(state, &call.caller.identity).cloned());
+    let node = node.map_err(|error| Failure::precondition(error.to_string()))?;
     if call.replica.read(|state| state.is_runner(&node.id)) {
         return Err(Failure::precondition("a runner's certificate expires with its token; run the command again"));
     }
@@ -67,20 +69,16 @@ async fn renew(call: Call, request: v1::RenewRequest) -> CallResult<v1::RenewRes
 
 /// Marks the calling node as down, because it is leaving the cluster.
 async fn depart(call: Call, _: v1::DepartRequest) -> CallResult<v1::DepartResponse> {
-    let node = calling_node(&call)?.id;
+    let Some(node) = call.caller.identity.node_id().map(NodeId::new) else {
+        return Err(Failure::precondition("only a node can leave the cluster"));
+    };
     // End the session, so that the node's recent heartbeat does not mark it as ready again.
     call.tables.sessions.end_session(&node);
-    let command = Command::SetNodeState { node, state: NodeState::Down, message: NodeMessage::Left.to_string() };
+    let command = if call.replica.read(|state| state.nodes().contains_key(&node)) {
+        Command::SetNodeState { node, state: NodeState::Down, message: NodeMessage::Left.to_string() }
+    } else {
+        Command::NoteUnknownNodeLeft { node }
+    };
     let committed = call.propose(command).await?;
     Ok(v1::DepartResponse { index: committed.index })
-}
-
-fn calling_node(call: &Call) -> Result<Node, Failure> {
-    if let Some(id) = call.caller.identity.node_id()
-        && let Some(node) = call.replica.read(|state| state.nodes().get(&NodeId::new(id)).cloned())
-    {
-        return Ok(node);
-    }
-    let name = call.caller.identity.actor_name();
-    Err(Failure::precondition(format!("{name} is not a node of this cluster; join it again")))
 }

@@ -82,3 +82,37 @@ fn after_a_restore_a_worker_is_suspect_until_it_has_only_known_files() {
         assert_eq!(suspects(&script), [manager]);
     }
 }
+
+#[test]
+fn a_machine_that_joined_after_the_backup_is_suspect_until_it_leaves() {
+    let mut script = Script::new().upgraded(9);
+    script.play(create("db"));
+    script.play(Command::ForceNewCluster { node: joiner("m9", "basalt", 4) });
+    script.play(rotate("db", 2));
+    let note = |node| Command::NoteUnknownNode { node: NodeId::new(node), hostname: "flint".into() };
+    let before = suspects(&script);
+    script.play(note("m9"));
+    assert_eq!(suspects(&script), before, "a known node is not recorded");
+
+    script.play(note("w7"));
+    let machine = &script.state.suspect_machines()[&NodeId::new("w7")];
+    let may_have = |version| {
+        script.state.machine_may_have(machine, &SecretValues { secret: testing::secret("db"), version: Some(version) })
+    };
+    assert!(may_have(1) && !may_have(2));
+    script.play(Command::NoteUnknownNodeLeft { node: NodeId::new("w7") });
+    assert_eq!(suspects(&script), before);
+}
+
+#[test]
+fn only_a_restore_leaves_managers_of_an_old_cluster() {
+    let is_old = |script: &Script, id| script.state.is_manager_of_old_cluster(&NodeId::new(id));
+    let mut script = demoted(None);
+    assert!(!is_old(&script, "m2") && !is_old(&script, "n1"));
+    script.play(remove_node("m2", true));
+    let dropped = script.state.managers().next().unwrap().id.clone();
+    script.play(Command::ForceNewCluster { node: joiner("m9", "basalt", 4) });
+    assert!(is_old(&script, dropped.as_str()));
+    assert!(is_old(&script, "n1"), "a worker of the backup has a manager's certificate only if it was promoted later");
+    assert!(!is_old(&script, "m2") && !is_old(&script, "m9"));
+}
