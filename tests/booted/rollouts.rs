@@ -49,7 +49,13 @@ pub(crate) fn a_unit_is_restarted_on_one_machine_at_a_time_and_watched(machines:
     m1.ok("wardroom service update --secret-add rolled_key rolled");
     assert_eq!(states(), ["active", "active", "inactive"]);
     assert_eq!(dependents(), "active inactive inactive");
-    m1.ok("wardroom service rm rolled; wardroom secret rm rolled_key extra");
+
+    m2.ok("systemctl start rolled");
+    m1.ok("wardroom service create --name twin --executor files --mode global --secret rolled_key \
+           --restart-unit rolled --update-monitor 1s");
+    rotate("good-6").ok();
+    assert_eq!(m1.ok("xargs <rolled.log"), ["down m1 up m1 down m2 up m2 down w1 up w1"; 2].join(" "));
+    m1.ok("wardroom service rm rolled twin; wardroom secret rm rolled_key extra");
 }
 
 pub(crate) fn a_process_that_is_down_does_not_block_its_repair(m1: &Machine) {
