@@ -139,6 +139,8 @@ pub(crate) struct Caller {
     pub(crate) from: String,
     /// Whether another manager forwarded the call. Such a call is not forwarded again.
     pub(crate) forwarded: bool,
+    /// Whether the caller has connected with a manager's certificate, even if it counts as a worker.
+    pub(crate) has_manager_certificate: bool,
 }
 
 impl Caller {
@@ -151,7 +153,8 @@ impl Caller {
     }
 
     pub(crate) fn new(identity: Identity, from: impl Into<String>) -> Self {
-        Self { subject: identity.node_id().map(str::to_owned), identity, from: from.into(), forwarded: false }
+        let subject = identity.node_id().map(str::to_owned);
+        Self { subject, identity, from: from.into(), forwarded: false, has_manager_certificate: false }
     }
 
     /// A caller whose certificate contains the id `subject`.
@@ -203,6 +206,7 @@ impl Caller {
             subject: header_text(headers, SUBJECT_HEADER).map(str::to_owned),
             from: header_text(headers, FROM_HEADER).unwrap_or(&self.from).to_owned(),
             forwarded: true,
+            has_manager_certificate: false,
         }
     }
 

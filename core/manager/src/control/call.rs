@@ -10,6 +10,7 @@ use wardroom_state::{Feature, State};
 
 use crate::auth::authorize;
 use crate::auth::caller::Caller;
+use crate::auth::own_node::is_old_managers_departure;
 use crate::auth::team_rules::{self, TeamRuleError};
 use crate::context::Context;
 use crate::control::plan::{Health, Plan};
@@ -58,7 +59,10 @@ impl Call {
         let Some(subject) = &call.caller.subject else { return Ok(call) };
         // The caller was already authorized when the request arrived. But this manager may have been behind the leader
         // then, and may not have known yet that the caller was removed. So check again.
-        if call.replica.read(|state| state.is_subject_removed(subject)) {
+        let is_refused = |state: &State| {
+            state.is_subject_removed(subject) && !is_old_managers_departure(state, subject, call.method)
+        };
+        if call.replica.read(is_refused) {
             let caller = call.caller.identity.actor_name();
             return Err(Failure::Denied(format!("Permission denied: {caller} was removed")));
         }

@@ -70,7 +70,7 @@ impl DispatcherHandler {
     /// Identifies the node that makes the call. Fails if the caller is not a node of this cluster.
     fn calling_node<T>(&self, request: &Request<T>) -> Result<(NodeId, Actor), Failure> {
         let caller = Caller::from_request(request);
-        let node = self.context.replica.read(|state| own_node(state, &caller.identity).map(|node| node.id.clone()));
+        let node = self.context.replica.read(|state| own_node(state, &caller).map(|node| node.id.clone()));
         Ok((node.map_err(|error| Failure::precondition(error.to_string()))?, caller.actor()))
     }
 

@@ -2,7 +2,6 @@
 
 use http::{HeaderMap, Request};
 use tonic::Status;
-use wardroom_api::{Method, v1};
 use wardroom_ca::RefusedNodes;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::Node;
@@ -11,6 +10,7 @@ use wardroom_state::model::team::NAMELESS_USER_PREFIX;
 use crate::auth::authorize;
 use crate::auth::caller::{ACTOR_HEADER, Caller, Identity};
 use crate::auth::denial::Denial;
+use crate::auth::own_node::is_old_managers_departure;
 use crate::context::Context;
 use crate::context::denied_calls::DeniedCalls;
 use crate::replica::Replica;
@@ -111,15 +111,14 @@ impl AccessCheck {
 
         if let Some(id) = caller.subject.as_deref()
             && self.removed.contains(id)
+            && !self.replica.read(|state| is_old_managers_departure(state, id, path))
         {
             let is_old_manager = self.replica.read(|state| state.is_manager_of_old_cluster(&NodeId::new(id)));
-            return match &caller.identity {
-                Identity::Operator(_, name) => Err(Denial::OperatorRemoved { name: name.clone() }),
-                // Its departure is the only proof that its copy of the state is gone.
-                _ if is_old_manager && path == v1::DepartRequest::PATH => Ok(()),
-                _ if is_old_manager => Err(Denial::OldManager { id: id.to_owned() }),
-                _ => Err(Denial::NodeRemoved { id: id.to_owned() }),
-            };
+            return Err(match &caller.identity {
+                Identity::Operator(_, name) => Denial::OperatorRemoved { name: name.clone() },
+                _ if is_old_manager => Denial::OldManager { id: id.to_owned() },
+                _ => Denial::NodeRemoved { id: id.to_owned() },
+            });
         }
         Ok(())
     }

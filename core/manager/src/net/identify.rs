@@ -53,7 +53,7 @@ pub(crate) async fn identify_caller(
                 counts_as_manager(state, &id) || is_certificate_newer_than_state(state, &id, issued_at_index)
             });
             let identity = if is_manager { Identity::Manager(id) } else { Identity::Worker(id) };
-            return (Caller::new(identity, from), Some(is_manager));
+            return (Caller { has_manager_certificate: true, ..Caller::new(identity, from) }, Some(is_manager));
         }
         Role::Viewer => OperatorRole::Viewer,
         Role::Operator => OperatorRole::Operator,

@@ -190,8 +190,8 @@ fn restore_warnings(answer: &v1::RestoreResponse, now_ms: i64) -> Vec<String> {
     };
     let mut warnings = vec![format!(
         "the cluster is back in the state it had when the backup {creation}: values and join tokens that were rotated \
-         or revoked since then are valid again, so rotate or revoke them again. Machines that joined since then keep \
-         their values until you run `wardroom swarm leave --force` there"
+         or revoked since then are valid again, so rotate or revoke them again. Workers that reconnect stop the newer \
+         services. Machines that joined since then keep their values until you run `wardroom swarm leave --force` there"
     )];
     if !answer.operators.is_empty() {
         warnings.push(format!(

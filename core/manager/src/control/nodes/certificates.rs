@@ -36,7 +36,7 @@ impl Ca for CaHandler {
 
 /// Issues a new certificate to the calling node, and records its address if that has changed.
 async fn renew(call: Call, request: v1::RenewRequest) -> CallResult<v1::RenewResponse> {
-    let node = call.replica.read(|state| own_node(state, &call.caller.identity).cloned());
+    let node = call.replica.read(|state| own_node(state, &call.caller).cloned());
     let node = node.map_err(|error| Failure::precondition(error.to_string()))?;
     if call.replica.read(|state| state.is_runner(&node.id)) {
         return Err(Failure::precondition("a runner's certificate expires with its token; run the command again"));
