@@ -51,17 +51,18 @@ async fn one_survivor_of_three_continues_with_all_data_and_without_the_others() 
     let index = fleet.create(20).await;
     fleet.assert_agreement(index, 21).await;
 
-    // An old manager that returns learns that it was removed, and changes nothing.
+    // An old manager that returns learns that it was left behind, and changes nothing.
     fleet.start(lost).await;
     let back = fleet.manager(lost);
     let id = fleet.fixtures[survivor].node_id.clone();
     let mut table = back.managers().subscribe();
     let reported = table.wait_for(|table| {
         table.since(0).any(|(node, entry)| {
-            node == id && matches!(entry, StatusEntry::Unreachable(reason) if reason.contains("was removed"))
+            node == id
+                && matches!(entry, StatusEntry::Unreachable(reason) if reason.contains(wardroom_api::LEFT_BEHIND))
         })
     });
-    timeout(TEST_TIMEOUT, reported).await.expect("the old manager learns that it was removed").unwrap();
+    timeout(TEST_TIMEOUT, reported).await.expect("the old manager is refused").unwrap();
     assert!(fleet.manager(survivor).leadership().borrow().leads_here);
     assert_eq!(fleet.manager(survivor).replica().read(|state| state.nodes().len()), 1);
 }
