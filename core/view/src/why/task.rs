@@ -1,7 +1,7 @@
 //! Checks one file of one task: its assignment, its delivery, its digest, and whether the program has read it.
 
 use wardroom_api::v1::{self, Executor, FileRecordState, NodeState, Reading, TaskState};
-use wardroom_api::{ClusterView, Labeled};
+use wardroom_api::{ClusterView, Labeled, ProgramHealth};
 
 use super::{CheckedGrant, Link, Step, StepResult, TaskChain};
 use crate::copies::reads;
@@ -80,7 +80,7 @@ fn check_assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, vers
 fn check_assigned_version(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u32) -> Link {
     let name = &task.name;
     let host = view.hostname(&task.node_id);
-    let status = format!("{name} is {} on {host}", describe_state(task));
+    let status = format!("{name} is {} on {host}", describe_state(view, task));
     let Some(file) = task.files.iter().find(|file| grants::is_file_of(grant, file)) else {
         let text = format!("{status}, but was created before the grant, so a new task will replace it");
         let service = wardroom_api::service_of(name);
@@ -319,10 +319,14 @@ fn message_suffix(file_record: &v1::FileRecord) -> String {
 }
 
 /// Describes the task's state and its health, such as `running` or `running (healthy)`.
-fn describe_state(task: &v1::Task) -> String {
+fn describe_state(view: &ClusterView, task: &v1::Task) -> String {
     let state = task.state().label();
+    let run = view.services.get(&task.service_id).and_then(|service| service.spec.as_ref()?.run.as_ref());
+    // Without a health check, a host program is only known to run.
+    let is_unchecked = run.is_some_and(|run| run.executor() == Executor::Files && run.health.is_none());
     match task.health.as_str() {
         "" => state.to_owned(),
+        health if is_unchecked && ProgramHealth::parse(health) == ProgramHealth::Running => state.to_owned(),
         health => format!("{state} ({health})"),
     }
 }
