@@ -166,6 +166,9 @@ ExecStart=sh -c 'cp %d/key /srv/shared/calm; grep -q good %d/key && exec sleep 9
     let result = m1.ok(&format!("{stop} printf good-3 | wardroom secret rotate calm - --yes"));
     assert!(result.contains("(stopped)"), "{result}");
     assert_eq!(m1.ok("systemctl show -P ActiveState calm"), "inactive");
+    m1.ok("systemctl start calm");
+    m1.wait_until("wardroom service ls | grep 'calm.*running'");
+    assert!(m1.ok("wardroom service update --force calm 2>&1").contains("calm is down while its only task restarts"));
     let warning = "unit calm is down while the hook leaves it out";
     assert!(m1.ok("wardroom service update --restart-unit other --plan calm").contains(warning));
     assert!(m1.ok("wardroom service update --reload-cmd true calm 2>&1").contains(warning));

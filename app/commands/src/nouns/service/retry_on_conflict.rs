@@ -53,6 +53,12 @@ pub async fn update_with_retry(
         let warnings = service.spec.as_ref().map(|old| spec.update_warnings(old)).unwrap_or_default();
         let ask = Ask::on_terminal_if(takes_over || !warnings.is_empty());
         if !session.needs_plan(ask)? {
+            let mut warnings = BTreeSet::from_iter(warnings);
+            // That an update replaces tasks is expected, but not that it restarts a program of the host.
+            if spec.reload_hook().is_some_and(v1::Reload::restarts) {
+                let plan = session.leader_plan(&message, Kind::Service, reference).await;
+                warnings.extend(plan.unwrap_or_default().outages());
+            }
             for warning in &warnings {
                 session.output.warn(warning);
             }
