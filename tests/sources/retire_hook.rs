@@ -407,3 +407,13 @@ fn a_retired_key_is_refused_by_a_secret_that_had_it_before_its_own_hook() {
     await_destroyed(&demo, 1);
     demo.feed(&["secret", "rotate", "copy", "-", "--yes"], b"alpha").refused(7, &["was retired at its provider"]);
 }
+
+#[test]
+fn a_rotation_warns_of_a_program_that_is_only_reloaded() {
+    let demo = demo();
+    demo.line("service create --name reloaded --secret source=key,on-change=signal:HUP -- sleep 1000").ok();
+    demo.line("service create --name restarted --secret source=key,on-change=restart -- sleep 1000").ok();
+    let warnings = demo.feed(&["secret", "rotate", "key", "-", "--yes", "--detach"], b"bravo").err;
+    assert!(warnings.contains("reloaded can fail when v1 is withdrawn"), "{warnings}");
+    assert!(!warnings.contains("restarted can fail"), "{warnings}");
+}

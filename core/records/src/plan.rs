@@ -7,6 +7,8 @@ const DEPLOYED_BEFORE: &str = "the value was deployed before, in version ";
 const NOT_COMPARABLE: &str = "the value cannot be compared with the deleted version ";
 /// Follows the name of the service in each warning that all its tasks stop at once.
 pub const OUTAGE: &str = " is down while ";
+/// Follows the name of the service in each warning that the rotation can break its program unnoticed.
+pub const MAY_FAIL: &str = " can fail ";
 const NEW_VALUE: &str = "the new value ";
 const NEXT_STACK_DEPLOY: &str = ": the next `docker stack deploy` ";
 

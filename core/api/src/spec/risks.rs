@@ -1,8 +1,9 @@
 //! Predicts the harm that a new secret value can do, for wardroom's services and for those of a Docker Swarm.
 
 use crate::host_files::short_unit_name;
-use crate::v1::{Executor, Grant, MountKind, Plan, Reload, RestartCondition, RollOrder, ServiceSpec};
-use crate::{OUTAGE, TAKE_OVER_LABEL};
+use crate::v1::reload::How;
+use crate::v1::{Executor, Grant, MountKind, OnChange, Plan, Reload, RestartCondition, RollOrder, ServiceSpec};
+use crate::{MAY_FAIL, OUTAGE, TAKE_OVER_LABEL};
 
 impl ServiceSpec {
     pub fn reload_hook(&self) -> Option<&Reload> {
@@ -13,6 +14,13 @@ impl ServiceSpec {
     pub fn has_unchecked_hook(&self) -> bool {
         let check = self.run.as_ref().and_then(|run| run.health.as_ref());
         self.reload_hook().is_some() && check.is_none_or(|check| check.test == ["NONE"])
+    }
+
+    /// Whether a new value of the secret only makes a running program reload, through a signal or `systemctl reload`.
+    pub fn only_reloads_for(&self, secret_id: &str) -> bool {
+        let is_reload = |hook: &Reload| !hook.reloaded_units().is_empty() || matches!(hook.how, Some(How::Pidfile(_)));
+        let mut grants = self.grants.iter().filter(|grant| grant.secret_id == secret_id && grant.pinned == 0);
+        grants.any(|grant| grant.on_change() == OnChange::Signal || self.reload_hook().is_some_and(is_reload))
     }
 
     /// A file that a host program other than root can open. It can only while no file is open to all users.
@@ -92,9 +100,10 @@ impl ServiceSpec {
 }
 
 impl Plan {
-    /// The warnings about services that the change stops completely.
+    /// The warnings about services that the change stops completely, or can break unnoticed.
     pub fn outages(&self) -> impl Iterator<Item = String> {
-        self.checks.iter().filter(|check| check.text.contains(OUTAGE)).map(|check| check.text.clone())
+        let texts = self.checks.iter().map(|check| &check.text);
+        texts.filter(|text| text.contains(OUTAGE) || text.contains(MAY_FAIL)).cloned()
     }
 }
 
@@ -103,7 +112,6 @@ mod tests {
     use RollOrder::{StartFirst, StopFirst};
 
     use super::*;
-    use crate::v1::reload::How;
     use crate::v1::{Mount, RollSettings, RunSpec};
 
     #[test]

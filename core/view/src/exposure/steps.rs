@@ -286,7 +286,7 @@ fn step_without_known_readers(view: &ClusterView, secret: &Secret, leak: &Exposu
     if files.any(|file| file.state() != FileRecordState::Erased) {
         return Step::pending(goal, "once its files are erased".to_owned());
     }
-    Step::done(goal, "according to the workers".to_owned())
+    Step::done(goal, "each reader has ended, or has read a newer file".to_owned())
 }
 
 /// Checks that the managers, or Docker on a Docker Swarm, no longer store the leaked value in any version.

@@ -1,8 +1,8 @@
 //! Adds to the preview of a change what happens to the database accounts or API keys that a secret's values give access
 //! to, such as when an old one is disabled.
 
-use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanAction};
+use wardroom_api::{MAY_FAIL, ValueCheck};
 use wardroom_state::State;
 use wardroom_state::model::credential::{CredentialKey, Kind, Stage, Use};
 use wardroom_state::model::file_record::FileRecordKey;
@@ -31,6 +31,15 @@ pub(super) fn add_rotation_warnings(plan: &mut Plan, state: &State, secret: &Sec
         return;
     };
 
+    let specs = state.services_with(&secret.id).map(|service| wire::spec_to_proto(state, &service.spec));
+    for spec in specs.filter(|spec| spec.only_reloads_for(secret.id.as_str())) {
+        let text = format!(
+            "{}{MAY_FAIL}when v{current} is withdrawn, if its program rereads the file but keeps the old value, as \
+             gunicorn with preload_app does; have such a program restarted instead of reloaded",
+            spec.name
+        );
+        plan.add_check(CheckLevel::Warn, text);
+    }
     for reason in uses::holders_of_version(state, &secret.id, current, i64::MAX) {
         let outlasts_rotation = match &reason {
             Use::Pin { .. }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_api::{OUTAGE, ProgramHealth};
+use wardroom_api::{MAY_FAIL, OUTAGE, ProgramHealth};
 use wardroom_state::model::service::{Mode, Service, ServiceSpec};
 use wardroom_state::model::task::TaskState;
 use wardroom_state::{Feature, State, newest_format};
@@ -26,7 +26,7 @@ pub(super) fn add_hook_step(plan: &mut Plan, state: &State, service: &Service, s
     let detail = format!("{} on {hosts}, {}", hook.describe(), describe_in_place_pace(&spec.update));
     let name = &spec.name;
     if !state.supports(Feature::MONITORED_PROGRAMS) {
-        let harm = if hook.restarts() { OUTAGE } else { " can fail everywhere, because " };
+        let harm = if hook.restarts() { OUTAGE.to_owned() } else { format!("{MAY_FAIL}everywhere, because ") };
         let text = format!(
             "{name}{harm}a leader of an older release runs the reload hook on all machines at once, and rolls back \
              no crash; upgrade all managers first"
