@@ -40,3 +40,18 @@ fn why_names_the_step_that_fails() {
     demo.run(&["why", "wbe", "db"]).refused(3, &["service wbe not found", "did you mean web?"]);
     demo.run(&["why", "web", "nope"]).refused(3, &["secret nope not found"]);
 }
+
+#[test]
+fn the_advice_after_a_revocation_brings_the_same_file_back() {
+    let demo = Demo::reused(&binary());
+    demo.feed(&["secret", "create", "db", "-"], b"value").ok();
+    demo.line("service create --name web --update-monitor 0s --secret source=db,target=pw -- sleep 1000").ok();
+    demo.line("secret revoke db --yes").ok();
+    let page = demo.line("why web db").out;
+    let grant = "service update --secret-add source=db,target=pw web";
+    assert!(page.contains(&format!("wardroom secret rotate db FILE; then: wardroom {grant}")), "{page}");
+
+    demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"another").ok();
+    demo.line(grant).ok();
+    assert!(demo.line("why web db").ok().contains("web may read db as pw"));
+}

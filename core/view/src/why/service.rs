@@ -1,7 +1,7 @@
 //! Checks a service's grants, their versions, and whether the service has tasks.
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{self, RotationPhase, TaskState, VersionState};
+use wardroom_api::{CONFIG, ClusterView, service_of};
 
 use super::{CheckedGrant, Link, Step, StepResult, Why, swarm, task};
 use crate::{Backend, Capabilities, grants, members};
@@ -36,7 +36,7 @@ pub(super) fn check_service(view: &ClusterView, service_id: &str, secret_id: &st
     };
     let grants: Vec<&v1::Grant> = spec.grants.iter().filter(|grant| grant.secret_id == secret.id).collect();
     if grants.is_empty() {
-        why.links.push(not_granted_link(service_name, secret_name));
+        why.links.push(not_granted_link(view, service_name, secret));
         return why;
     }
 
@@ -70,14 +70,29 @@ fn missing_link(noun: &str, name: &str) -> Link {
         .with_command(format!("wardroom {noun} ls"))
 }
 
-fn not_granted_link(service: &str, secret: &str) -> Link {
-    Link::failed(Step::Grant, format!("{service} was not granted {secret}"))
-        .with_command(grant_command(secret, service))
+fn not_granted_link(view: &ClusterView, service: &str, secret: &v1::Secret) -> Link {
+    let name = &secret.name;
+    // A revocation removes the grant, and the program still looks for the file under its former name.
+    let former_files = view.file_records_of_secret(&secret.id).filter(|file| service_of(&file.task_name) == service);
+    let grant = match former_files.max_by_key(|file| file.since_ms) {
+        Some(file) if file.target != *name && !name.starts_with(CONFIG) => {
+            format!("source={name},target={}", file.target)
+        }
+        _ => name.clone(),
+    };
+    let command = grant_command(&grant, service);
+    let link = Link::failed(Step::Grant, format!("{service} was not granted {name}"));
+    if secret.current > 0 {
+        return link.with_command(command);
+    }
+    let rotate = format!("wardroom secret rotate {name}");
+    link.with_advice(format!("it was revoked; give it a new value: {rotate} FILE; then: {command}"))
+        .with_command(rotate)
 }
 
 /// The command that grants a secret or a config to a service.
 pub(super) fn grant_command(secret: &str, service: &str) -> String {
-    match secret.strip_prefix(wardroom_api::CONFIG) {
+    match secret.strip_prefix(CONFIG) {
         Some(config) => format!("wardroom service update --config-add {config} {service}"),
         None => format!("wardroom service update --secret-add {secret} {service}"),
     }
