@@ -147,6 +147,7 @@ pub(crate) fn a_reload_does_not_verify_variables(m1: &Machine) {
            --constraint node.hostname==m1 --secret env --secret env_key --reload-unit env --update-monitor 2s");
     let result = m1.ok("systemctl start env; wardroom secret rotate env_key --generate 16 --yes");
     assert!(result.contains("env may keep the old value") && !result.contains("verified"), "{result}");
+    assert!(m1.ok("wardroom why env env_key").contains("an earlier value may be in use on m1"));
     m1.ok("wardroom service scale env=0");
     m1.wait_until("wardroom status --all | grep 'service env has no task there'");
     m1.ok("systemctl stop env");

@@ -40,7 +40,9 @@ fn success_line(why: &Why) -> String {
     let mut links = why.tasks.iter().flat_map(|chain| &chain.links);
     let has_unverified_file = links.any(|link| link.step == Step::Digest && link.result == StepResult::Inconclusive);
     let verified = if has_unverified_file { "" } else { " and verified" };
-    format!("complete: {files} in place{verified}, at index {}\n", why.index)
+    let outdated = why.tasks.iter().find(|chain| chain.links.iter().any(Link::uses_earlier_version));
+    let exception = outdated.map(|chain| format!("; an earlier value may be in use on {}", sanitize(&chain.hostname)));
+    format!("complete: {files} in place{verified}, at index {}{}\n", why.index, exception.unwrap_or_default())
 }
 
 /// Describes a delivery step that hasn't succeeded, and what to do next. If the step concerns a single task, `chain`

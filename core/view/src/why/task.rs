@@ -267,6 +267,13 @@ fn check_read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, file_
         return Link::failed(Step::Read, task.health.clone())
             .with_command(format!("wardroom service ps --no-trunc {}", spec.name));
     }
+    let left_behind = Vec::from_iter(reads::units_left_behind(view, spec, file_record)).join(", ");
+    if !left_behind.is_empty() {
+        let text = format!("{left_behind} may still use an earlier value, until you restart it");
+        let link =
+            Link::inconclusive(Step::Read, text).with_command(reads::reread_command(spec, &file_record.secret_name));
+        return Link { uses_earlier_version: true, ..link };
+    }
     match file_record.reading() {
         Reading::Read => return read_link(format!("{reader} has read v{version}"), file_record.read_at_ms),
         Reading::Unknown => {
