@@ -172,3 +172,32 @@ fn a_worker_that_joined_after_the_backup_is_reported_until_it_leaves() {
     machines.named("w1").run(&["swarm", "leave"]).ok();
     assert!(!file.exists() && !names_w1());
 }
+
+#[test]
+fn a_worker_keeps_a_value_from_after_the_backup_until_the_restore_is_confirmed() {
+    if !namespaces_or_skip("a_worker_keeps_a_value_from_after_the_backup_until_the_restore_is_confirmed") {
+        return;
+    }
+    let machines = Machines::cluster(&["m1", "w1"]);
+    let manager = machines.named("m1");
+    manager.feed(&["secret", "create", "db", "-"], VALUE).ok();
+    machines.serve("web", "db", 1, &["--constraint", "node.role==worker"]);
+    let backup = back_up(&machines);
+    manager.feed(&["secret", "rotate", "db", "-", "--yes"], b"newer").ok();
+    let file = machines.file(&machines.wait_files("web", "db", 1, b"newer")[0], "db").unwrap();
+    manager.run(&["swarm", "leave", "--force"]).ok();
+    restore(&machines, &backup).ok();
+
+    let names_value = || manager.run(&["status"]).out.contains("w1 has values that are newer than the backup: db@2");
+    until("status names the newer value", || names_value().then_some(()));
+    assert!(manager.run(&["swarm", "update", "--old-cluster-gone", "--plan"]).ok().contains("lose db@2"));
+    manager.feed(&["secret", "rotate", "db", "-", "--yes", "--detach"], b"newest").ok();
+    assert!(names_value(), "the reused number is another version");
+    assert_eq!(std::fs::read(&file).unwrap(), b"newer");
+
+    manager.run(&["swarm", "update", "--old-cluster-gone"]).ok();
+    machines.wait_files("web", "db", 1, b"newest");
+    assert!(!names_value());
+    let revoked = manager.run(&["secret", "revoke", "db", "--yes"]);
+    assert!(!revoked.err.contains("tasks on w1"), "{}", revoked.err);
+}

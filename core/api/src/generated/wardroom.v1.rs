@@ -529,6 +529,9 @@ pub struct SuspectMachine {
     pub location: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "5")]
     pub written_off: ::prost::alloc::vec::Vec<SecretValues>,
+    /// db@3: after a restore, it gets no assignments, so that it keeps these
+    #[prost(string, repeated, tag = "6")]
+    pub newer_values: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct SecretValues {

@@ -4,12 +4,27 @@
 //! The restored cluster reuses their version numbers for new values. A worker's first report can therefore seem to be
 //! about a version that the worker has never received.
 
+use tokio_util::sync::CancellationToken;
 use wardroom_state::State;
 use wardroom_state::command::Receipt;
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState};
 use wardroom_state::model::ids::NodeId;
 
+use crate::context::Context;
 use crate::wire::WorkerReport;
+
+/// Waits until the worker may get its assignments, which replace its lost versions, or until its session ends.
+pub(super) async fn wait_while_suspended(context: Context, node: NodeId, session_end_token: CancellationToken) {
+    let mut applied = context.replica.subscribe_index();
+    while context.replica.read(|state| state.is_worker_suspended(&node)) {
+        tokio::select! {
+            biased;
+            () = session_end_token.cancelled() => return,
+            () = context.stop.cancelled() => return,
+            Ok(()) = applied.changed() => {}
+        }
+    }
+}
 
 /// Removes everything about lost versions from `inventory`, a worker's report of the files it has.
 ///

@@ -258,6 +258,12 @@ impl Dispatcher for DispatcherHandler {
         // The first message contains all of the worker's values, so it must be based on the current state.
         self.confirm_leadership().await?;
 
+        if self.context.replica.read(|state| state.is_worker_suspended(&node)) {
+            // The worker then opens a new session, whose inventory is compared with the state of that time.
+            let resumed = lost_versions::wait_while_suspended(self.context.clone(), node, session_end_token);
+            return Ok(Response::new(futures_util::stream::pending().take_until(resumed).boxed()));
+        }
+
         let request = request.into_inner();
         let sessions = &self.context.tables.sessions;
         let has_reported_its_files = sessions

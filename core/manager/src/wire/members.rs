@@ -42,14 +42,14 @@ pub(super) fn cluster_to_proto(state: &State) -> Option<v1::Object> {
         refusals: state.refused_call_count(),
         removed_credentials: super::credentials::credentials_of_removed_secrets(state),
         refuses_group_admins: state.teams().refuses_group_admins,
-        suspect_machines: state.suspect_machines().iter().map(suspect_machine_to_proto).collect(),
+        suspect_machines: state.suspect_machines().iter().map(|entry| suspect_machine_to_proto(state, entry)).collect(),
     });
     Some(proto.into())
 }
 
 /// Converts the record of a machine that may still hold secret values, such as a former manager. `written_off` lists
 /// the values for which an admin has accepted that risk, where version 0 stands for all versions of the secret.
-fn suspect_machine_to_proto((id, machine): (&NodeId, &SuspectMachine)) -> v1::SuspectMachine {
+fn suspect_machine_to_proto(state: &State, (id, machine): (&NodeId, &SuspectMachine)) -> v1::SuspectMachine {
     let written_off = machine
         .written_off
         .iter()
@@ -58,6 +58,7 @@ fn suspect_machine_to_proto((id, machine): (&NodeId, &SuspectMachine)) -> v1::Su
         node_id: id.to_string(),
         location: machine.location(),
         written_off: written_off.collect(),
+        newer_values: state.newer_values_kept_by(machine).into_iter().collect(),
     })
 }
 

@@ -3,10 +3,18 @@
 //! The cluster that the backup comes from may still run. Both clusters would then set the passwords of the same
 //! database accounts, and lock out each other's programs. The restored cluster therefore changes nothing at other
 //! systems until an admin has confirmed that the old one is gone.
+//!
+//! Until then it also leaves alone each worker with a value that is newer than the backup. That may be the only copy of
+//! a key whose predecessor no longer works.
+
+use std::collections::BTreeSet;
 
 use crate::encoding::Feature;
+use crate::model::file_record::FileRecordKey;
+use crate::model::ids::NodeId;
 use crate::model::monitoring::Receiver;
 use crate::model::secret::Schedule;
+use crate::model::unconfirmed_copy::{SuspectMachine, Suspicion};
 use crate::store::State;
 use crate::validate::SOURCE_PREFIX;
 
@@ -50,6 +58,31 @@ impl State {
     pub fn is_receiver_suspended(&self, receiver: &Receiver) -> bool {
         let Some(restored_at_ms) = self.outside_held_since_ms() else { return false };
         receiver.delivered.as_ref().is_none_or(|(delivered_at_ms, _)| *delivered_at_ms <= restored_at_ms)
+    }
+
+    /// Whether the worker gets no assignments, because it has values that are newer than the backup, or may have.
+    pub fn is_worker_suspended(&self, node: &NodeId) -> bool {
+        self.suspect_machines().get(node).is_some_and(|machine| {
+            let may_have = machine.suspicion == Suspicion::NotReported && self.outside_held_since_ms().is_some();
+            may_have || !self.newer_values_kept_by(machine).is_empty()
+        })
+    }
+
+    /// Names the values for which a worker is suspended, as `NAME@N`. A secret that the backup lacks has no name, so
+    /// that of its file is used.
+    pub fn newer_values_kept_by(&self, machine: &SuspectMachine) -> BTreeSet<String> {
+        let (Suspicion::UnknownFiles(files), Some(_)) = (&machine.suspicion, self.outside_held_since_ms()) else {
+            return BTreeSet::new();
+        };
+        // A rotation after the restore reuses the number of a lost version.
+        let is_newer = |file: &&FileRecordKey| {
+            self.version(&file.secret, file.version).is_none_or(|version| version.created_at_ms > machine.since_ms)
+        };
+        let name = |file: &FileRecordKey| match self.secrets().get(&file.secret) {
+            Some(secret) => format!("{}@{}", secret.name, file.version),
+            None => format!("the file {}", file.file_target()),
+        };
+        files.iter().filter(is_newer).map(name).collect()
     }
 
     /// Whether the source in a `SOURCE:PATH` reference issues certificates.

@@ -122,6 +122,7 @@ pub fn all_findings(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64)
     synced_swarms::add_findings(view, now_ms, &mut findings);
     copies::add_findings(view, &mut findings);
     rotations::report_hold_after_restore(view, &mut findings);
+    rotations::report_newer_values(view, &mut findings);
     upgrade::add_findings(view, &mut findings);
     certificates::add_findings(view, now_ms, &mut findings);
     expiry::add_findings(view, secret_index, now_ms, &mut findings);

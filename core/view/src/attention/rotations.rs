@@ -3,7 +3,7 @@
 use wardroom_api::ClusterView;
 
 use super::{About, Check, Findings, Severity};
-use crate::{Capabilities, format, rotations};
+use crate::{Capabilities, copies, format, rotations};
 
 /// Reports rotations and alerts that are on hold because this cluster was restored from a backup. The original cluster
 /// may still be running, and both would then change the same credentials and send the same alerts.
@@ -36,6 +36,21 @@ pub(super) fn report_hold_after_restore(view: &ClusterView, findings: &mut Findi
         .add(Severity::Warning, Check::OldCluster, what, About::Managers)
         .why(why)
         .command("wardroom swarm update --old-cluster-gone");
+}
+
+/// Reports the workers that a restored cluster leaves alone, because they have values that it does not know.
+pub(super) fn report_newer_values(view: &ClusterView, findings: &mut Findings) {
+    for machine in copies::suspect_machines(view).filter(|machine| !machine.newer_values.is_empty()) {
+        let (hostname, values) = (&machine.hostname, copies::abbreviated_list(&machine.newer_values));
+        let what = format!("{hostname} has values that are newer than the backup: {values}");
+        findings
+            .add(Severity::Warning, Check::OldCluster.finding_name(hostname), what, About::ALL_NODES)
+            .why(
+                "it gets no changes until you confirm that the old cluster is gone, which erases them; to keep one, \
+                 first pass its file to `secret rotate --detach`",
+            )
+            .command("wardroom swarm update --old-cluster-gone");
+    }
 }
 
 /// Reports rotations that cannot continue, because a service's update is paused or a node is down.

@@ -160,7 +160,8 @@ fn print_result(answer: &v1::RestoreResponse, session: &mut Session) -> Result<(
     session.output.note(
         "services that can run on this machine will start here, with their real secrets. Alerts, hooks, new database \
          credentials and syncing to a Docker Swarm are suspended until you confirm that the old cluster has stopped: \
-         `wardroom swarm update --old-cluster-gone`",
+         `wardroom swarm update --old-cluster-gone`. That also erases the newer values and stops the newer services \
+         of the workers, so look for them in `wardroom status` first",
     );
     if session.output.is_json() {
         return session.output.json(&object!(answer =>
@@ -190,8 +191,8 @@ fn restore_warnings(answer: &v1::RestoreResponse, now_ms: i64) -> Vec<String> {
     };
     let mut warnings = vec![format!(
         "the cluster is back in the state it had when the backup {creation}: values and join tokens that were rotated \
-         or revoked since then are valid again, so rotate or revoke them again. Workers that reconnect stop the newer \
-         services. Machines that joined since then keep their values until you run `wardroom swarm leave --force` there"
+         or revoked since then are current again, so rotate or revoke them again. Machines that joined since then keep \
+         their values until you run `wardroom swarm leave --force` there. This machine is a new node, without labels"
     )];
     if !answer.operators.is_empty() {
         warnings.push(format!(

@@ -74,7 +74,10 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
             .caution("a manager's disk can then be read without a key"),
         None => Plan::for_cluster("Change the cluster's settings", "change them"),
     };
-    if !session.approve_request(Ask::on_terminal_if(autolock_change.is_some()), &mut request, plan).await? {
+    let erases_values = update.old_cluster_gone
+        && session.cluster().await?.suspect_machines.iter().any(|machine| !machine.newer_values.is_empty());
+    let ask = Ask::on_terminal_if(autolock_change.is_some() || erases_values);
+    if !session.approve_request(ask, &mut request, plan).await? {
         return Ok(());
     }
 

@@ -119,6 +119,13 @@ fn add_restore_confirmation(plan: &mut Plan, state: &State) {
         let detail = "get the restored values, and restart services for them";
         plan.add_step(PlanAction::Swap, "synced Docker Swarms", detail);
     }
+    for machine in state.suspect_machines().values() {
+        let values = Vec::from_iter(state.newer_values_kept_by(machine));
+        if !values.is_empty() {
+            let detail = format!("its tasks return to the backup, and lose {}", abbreviate_list(&values));
+            plan.add_step(PlanAction::Destroy, format!("newer values on {}", machine.hostname), detail);
+        }
+    }
     if !state.retire_hooks().is_empty() {
         plan.add_check(CheckLevel::Warn, "a key that was rotated after the backup is revoked by now; rotate it first");
         plan.add_check(CheckLevel::Warn, "keys from after the backup are unknown here; revoke them at their provider");
