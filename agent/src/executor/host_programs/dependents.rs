@@ -7,6 +7,7 @@ use wardroom_api::host_files::short_unit_name;
 use super::observe::hook_units;
 use super::stopped_units::StoppedUnits;
 use super::unit_state::UnitState;
+use crate::executor::reload::ReloadError;
 use crate::executor::{Job, unit};
 
 const RELATIONS: [&str; 5] = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsOf", "PropagatesStopTo"];
@@ -45,6 +46,33 @@ pub(super) async fn note_running(job: &Job, unit: &str, stopped: &StoppedUnits) 
     for (name, _) in of(unit).await.iter().filter(|(_, state)| state.is_up() && !state.runs_once()) {
         stopped.add_dependent(job, unit, name);
     }
+}
+
+/// Stops a unit together with its sockets, which would start it again with each request.
+pub(super) async fn stop_with_sockets(job: &Job, unit: &str, stopped: &StoppedUnits) -> Result<(), ReloadError> {
+    for socket in UnitState::of(unit).await.iter().flat_map(UnitState::sockets) {
+        if UnitState::of(socket).await.is_some_and(|state| state.is_up()) {
+            stopped.add_dependent(job, unit, socket);
+            unit::stop(socket, job).await?;
+        }
+    }
+    unit::stop(unit, job).await
+}
+
+/// The sockets that are down through no operator's will. systemd refuses to start them after their unit.
+pub(super) async fn sockets_to_start(job: &Job, units: &[String], stopped: &StoppedUnits) -> Vec<String> {
+    let mut sockets = Vec::new();
+    for unit in units {
+        if let Some(state) = UnitState::of(unit).await {
+            sockets.extend(state.failed_sockets().await);
+        }
+        for socket in stopped.dependents(job, unit).into_iter().filter(|name| name.ends_with(".socket")) {
+            if UnitState::of(&socket).await.is_some_and(|state| !state.is_up()) {
+                sockets.push(socket);
+            }
+        }
+    }
+    sockets
 }
 
 /// A failure is left to the trial. If the hook failed instead, each of its retries would restart `units`.

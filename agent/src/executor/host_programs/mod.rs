@@ -189,7 +189,7 @@ impl HostPrograms {
         for unit in &to_restart {
             match stopped.get(job, unit) {
                 // At boot, systemd starts it without its file.
-                Some(StopCause::Revocation(_)) => unit::stop(unit, job).await?,
+                Some(StopCause::Revocation(_)) => dependents::stop_with_sockets(job, unit, stopped).await?,
                 Some(StopCause::Operator | StopCause::Disabled)
                     if UnitState::phase_of(unit).await != Some(Phase::Stopped) =>
                 {
@@ -203,7 +203,8 @@ impl HostPrograms {
             stopped.set(job, unit, StopCause::Change);
         }
         if !to_restart.is_empty() {
-            unit::start("restart", &to_restart, job).await?;
+            let sockets = dependents::sockets_to_start(job, &to_restart, stopped).await;
+            unit::start("restart", &[sockets.as_slice(), &to_restart].concat(), job).await?;
             dependents::start(job, &to_restart, stopped).await;
         }
         if !to_reload.is_empty() {

@@ -98,6 +98,11 @@ impl Observer {
             if !must_run && sample.phase != Phase::Running {
                 sample.phase = Phase::Stopped;
             }
+            if sample.phase == Phase::Running
+                && let Some(socket) = state.failed_sockets().await.first()
+            {
+                sample.phase = Phase::Failed(format!("gets no requests, because {socket} has failed"));
+            }
             found.programs.insert(Program::Unit(unit.clone()), sample);
         }
         for unit in readers.suspected_units {

@@ -67,6 +67,22 @@ impl UnitState {
         may_end && self.get("RemainAfterExit") == "no" && self.get("TriggeredBy").contains(".timer")
     }
 
+    /// The sockets that start the unit.
+    pub(super) fn sockets(&self) -> impl Iterator<Item = &str> {
+        self.get("TriggeredBy").split_whitespace().filter(|name| name.ends_with(".socket"))
+    }
+
+    /// A socket fails when its unit keeps failing. The unit then runs without it, and gets no requests.
+    pub(super) async fn failed_sockets(&self) -> Vec<String> {
+        let mut failed = Vec::new();
+        for socket in self.sockets() {
+            if Self::of(socket).await.is_some_and(|state| state.get("ActiveState") == "failed") {
+                failed.push(socket.to_owned());
+            }
+        }
+        failed
+    }
+
     pub(super) fn is_enabled(&self) -> bool {
         self.get("UnitFileState") == "enabled"
     }
