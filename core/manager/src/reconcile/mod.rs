@@ -40,7 +40,7 @@ pub(crate) mod rollout_queue;
 mod roots;
 mod rotation;
 mod runners;
-mod settled;
+pub(crate) mod settled;
 mod shared_units;
 mod slots;
 mod tasks;

@@ -12,7 +12,7 @@ use crate::placement::Usage;
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
-use crate::reconcile::settled::{is_healthy, program_failure};
+use crate::reconcile::settled::{has_running_program, is_healthy, program_failure};
 use crate::reconcile::slots::{GLOBAL_SLOT, ServiceSlot, has_ended_early, has_failed_version, most_advanced};
 use crate::stale_values::uses_failed_version;
 use crate::worklist::Scope;
@@ -63,8 +63,8 @@ impl<'a> TaskChanges<'a, '_> {
     }
 
     /// Picks the next tasks to update or replace, as many as the service's parallelism setting allows, and starts
-    /// changing them. Tasks that are not healthy go first, because changing them does not reduce the service's
-    /// capacity.
+    /// changing them. Tasks that are not healthy or have no running program go first, because changing them does not
+    /// reduce the service's capacity.
     fn change_next_tasks(&mut self, queue: &RolloutQueue<'a>) {
         let rollout = Rollout::current(queue);
         if !rollout.reverts_failed_version && queue.task_lost_on_trial().is_some() {
@@ -91,7 +91,8 @@ impl<'a> TaskChanges<'a, '_> {
 
         pending_tasks.sort_by_cached_key(|task| {
             let hostname = task.node.as_ref().and_then(|id| queue.state.nodes().get(id)).map(|node| &node.hostname);
-            (task.status.state == TaskState::Running, is_healthy(queue.state, task), task.slot, hostname, &task.id)
+            let (is_running, state) = (task.status.state == TaskState::Running, queue.state);
+            (is_running, is_healthy(state, task), has_running_program(state, task), task.slot, hostname, &task.id)
         });
         for task in pending_tasks.into_iter().take(parallelism.saturating_sub(busy_slots)) {
             self.change_task(queue, rollout.settings.order, task);

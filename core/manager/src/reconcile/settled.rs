@@ -31,6 +31,11 @@ pub(crate) fn is_on_trial(state: &State, task: &Task) -> bool {
     program_health(state, task) == ProgramHealth::Monitored
 }
 
+/// Whether a host program is known to run with the task's files.
+pub(crate) fn has_running_program(state: &State, task: &Task) -> bool {
+    program_health(state, task) == ProgramHealth::Running
+}
+
 fn program_health(state: &State, task: &Task) -> ProgramHealth {
     match state.services().get(&task.service) {
         Some(service) if service.spec.run.executor == Executor::Files => ProgramHealth::parse(&task.status.health),

@@ -11,6 +11,7 @@ use wardroom_state::{Feature, State, newest_format};
 use crate::control::plan::services::{describe_in_place_pace, format_duration, service_subject};
 use crate::control::plan::{Plan, abbreviate_list, hostnames, live_tasks, nodes_of};
 use crate::placement::is_node_eligible;
+use crate::reconcile::settled::{has_running_program, is_on_trial};
 use crate::wire;
 
 /// Adds the step that says what the reload hook of `spec` does, and in which order.
@@ -72,6 +73,10 @@ pub(super) fn warn_about_outage(
     tasks.retain(|task| {
         task.status.state == TaskState::Running && ProgramHealth::parse(&task.status.health).may_serve()
     });
+    // If a program is found on one machine, it is missing on the others, as after a stop of their container engine.
+    if tasks.iter().any(|task| has_running_program(state, task)) {
+        tasks.retain(|task| has_running_program(state, task) || is_on_trial(state, task));
+    }
     // The tasks that the new spec does not want stop at once, and cannot cover for the others.
     tasks.retain(|task| match spec.mode {
         Mode::Global => task.node.as_ref().is_some_and(|node| nodes.contains(node)),
