@@ -36,6 +36,7 @@ pub(super) fn add_findings(
     let Some(spec) = &service.spec else { return };
     report_units_left_behind(view, service, tasks, findings);
     report_programs_without_task(view, service, tasks, findings);
+    report_earlier_revoked_values(view, service, tasks, findings);
     let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
     let time_to_reread_ms = monitor_ms.max(MIN_TIME_TO_REREAD_MS);
 
@@ -115,6 +116,29 @@ fn report_programs_without_task(view: &ClusterView, service: &Service, tasks: &[
                 .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
                 .why(format!("rotations do not reach it, because service {name} has no task there; stop the program"))
                 .command(format!("wardroom service ps {name}"));
+        }
+    }
+}
+
+/// A program that has missed a rotation outlasts a revocation too, after which its task has no file to compare with.
+fn report_earlier_revoked_values(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
+    let Some(spec) = service.spec.as_ref().filter(|spec| spec.executor() == Executor::Files) else { return };
+    let files = tasks.iter().flat_map(|task| secrets::file_records_of_task(view, task));
+    let secret_ids: BTreeSet<&str> = files.map(|file| file.secret_id.as_str()).collect();
+    for secret in secret_ids.into_iter().filter_map(|id| view.secrets.get(id)).filter(|secret| secret.current == 0) {
+        let last_read: Vec<_> = tasks.iter().flat_map(|task| reads::values_in_use(view, task)).collect();
+        let programs: BTreeSet<String> = reads::outdated_in_host_programs(view, spec, secret)
+            .filter(|file| view.nodes.contains_key(&file.node_id) && !last_read.contains(file))
+            .map(|file| describe_readers(view, file))
+            .collect();
+        if !programs.is_empty() {
+            let (programs, secret) = (Vec::from_iter(programs).join("; "), &secret.name);
+            let what = format!("{programs} may still use a revoked value of {secret}");
+            let finding_name = Check::EarlierValue.finding_name(format!("{}/{secret}/revoked", spec.name));
+            findings
+                .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
+                .why("it has read the value before a rotation; stop the program")
+                .command(format!("wardroom secret holders {secret}"));
         }
     }
 }
