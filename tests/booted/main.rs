@@ -43,6 +43,8 @@ fn the_package_works_as_the_manual_says() {
     rollouts::an_operators_stop_during_a_trial_is_no_crash(m1);
     rollouts::a_container_that_loses_its_mounted_file_fails_the_rotation(m1);
     rollouts::containers_with_a_variable_are_watched_and_others_are_named(m1);
+    rollouts::a_socket_stops_and_returns_with_its_unit(m1);
+    rollouts::a_machine_without_its_container_goes_first(m1, w1);
     rollouts::a_new_file_does_not_lock_a_user_out(m1);
     rollouts::enabled_units_return_with_the_daemon(m1, w1);
     rollouts::a_reload_does_not_verify_variables(m1);
@@ -68,12 +70,12 @@ fn the_package_works_as_the_manual_says() {
     m1.ok("wardroom swarm update --autolock=true; wardroom swarm unlock-key -q > unlock.key");
     restarts::a_locked_manager_keeps_its_tasks_until_a_lock_or_a_stop(m1, w1);
     site.reboot();
-    let [m1, w1, m2] = &site.machines;
+    let [m1, w1, _] = &site.machines;
     unlock_after_reboot(&site.machines);
     readers::all_have_the_current_value(m1, w1);
     readers::revoke(m1, w1, recipes);
 
-    back_up_and_restore(m1, m2);
+    back_up_and_restore(&site.machines);
     site.machines.iter().for_each(purge);
 }
 
@@ -188,7 +190,7 @@ fn unlock_after_reboot(machines: &[Machine; 3]) {
     }
 }
 
-fn back_up_and_restore(m1: &Machine, m2: &Machine) {
+fn back_up_and_restore([m1, w1, m2]: &[Machine; 3]) {
     let page = Manual::open("backups");
     m1.ok("printf kept | wardroom secret create kept -");
     page.follow(m1, "printf");
@@ -196,7 +198,11 @@ fn back_up_and_restore(m1: &Machine, m2: &Machine) {
     m2.ok("systemctl stop wardroom; truncate --size 100 /var/lib/wardroom/manager/keyring; systemctl start wardroom");
     m2.run("wardroom swarm leave").refused(7, &["may be the last copy"]);
     m2.ok("wardroom swarm leave --force");
+    // The restore is refused while the other managers respond.
+    let signal = |name| [m1, w1].map(|old| old.ok(&format!("kill -{name} $(systemctl show -P MainPID wardroom)")));
+    signal("STOP");
     page.follow(m2, "wardroom backup restore");
+    signal("CONT");
     page.follow(m2, "wardroom swarm update --old-cluster-gone");
     assert_eq!(m2.ok("wardroom run --secret kept -- cat /run/secrets/kept"), "kept");
     page.close();

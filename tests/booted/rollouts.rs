@@ -39,9 +39,10 @@ pub(crate) fn a_unit_is_restarted_on_one_machine_at_a_time_and_watched(machines:
     let result = rotate("good-4").ok();
     assert!(result.contains("on m2 (stopped)") && result.contains("forgotten may keep the old value"), "{result}");
     m1.wait_until("wardroom status --all | grep 'unit forgotten on m1'");
-    m1.ok("systemctl stop forgotten");
     assert!(m1.ok("wardroom secret revoke rolled_key --plan").contains("unit rolled stops on 3 machines"));
     m1.ok("wardroom secret revoke rolled_key --yes");
+    m1.wait_until("wardroom status --all | grep 'forgotten.service on m1 may still use a revoked value'");
+    m1.ok("systemctl stop forgotten");
     m1.wait_until("wardroom service ls | grep 'rolled.*stopped'");
     assert_eq!(states(), ["inactive"; 3]);
     rotate("good-5").ok();
@@ -251,4 +252,45 @@ pub(crate) fn enabled_units_return_with_the_daemon(m1: &Machine, w1: &Machine) {
     w1.wait_until("for unit in named behind plain; do systemctl is-active $unit; done");
     w1.ok("systemctl disable --now named behind plain");
     m1.ok("wardroom service rm named plain; wardroom secret rm back");
+}
+
+pub(crate) fn a_socket_stops_and_returns_with_its_unit(m1: &Machine) {
+    let unit = "[Service]\nRestart=always\nLoadCredential=key:/run/wardroom/files/sock/sock
+ExecStart=sh -c 'test ! -e /run/sock.broken && exec sleep 9999'\n";
+    m1.write("/etc/systemd/system/sock.service", unit);
+    m1.write("/etc/systemd/system/sock.socket", "[Socket]\nListenStream=127.0.0.1:8301\n");
+    m1.ok("systemctl start sock.socket; wardroom secret create sock --generate 16");
+    m1.ok("wardroom service create --name sock --executor files --constraint node.hostname==m1 --secret sock \
+           --restart-unit sock --update-monitor 2s");
+    let rotate = "wardroom secret rotate sock --generate 16 --yes";
+    let states = || m1.ok("systemctl show -P ActiveState sock.socket sock | xargs");
+
+    m1.ok("wardroom secret revoke sock --yes");
+    m1.wait_until("! systemctl is-active sock.socket");
+    m1.ok(&format!("{rotate}; wardroom service update --secret-add sock sock"));
+    assert_eq!(states(), "active active");
+
+    // A request that nobody accepts makes systemd start the unit until it gives up on the socket.
+    m1.ok("touch /run/sock.broken; bash -c ': >/dev/tcp/127.0.0.1/8301'; systemctl kill sock");
+    m1.wait_until("systemctl is-failed sock.socket");
+    m1.ok("rm /run/sock.broken; systemctl reset-failed sock; systemctl start sock");
+    m1.wait_until("wardroom service ps --no-trunc sock | grep 'sock.socket has failed'");
+    m1.ok(rotate);
+    assert_eq!(states(), "active active");
+    m1.ok("systemctl stop sock.socket; wardroom service rm sock; wardroom secret rm sock");
+}
+
+pub(crate) fn a_machine_without_its_container_goes_first(m1: &Machine, w1: &Machine) {
+    m1.ok("wardroom secret create pair --generate 16; wardroom service create --name pair --executor files \
+           --mode global --constraint node.hostname!=m2 --secret pair --reload-cmd true --update-monitor 1s");
+    m1.ok("docker run -d --name pair -v /run/wardroom/files/pair:/s:ro shop sh -c 'read key </s/pair; sleep 9999'");
+    w1.ok("docker create --name pair shop sleep 9999");
+    m1.ok("wardroom service update --reload-cmd 'docker restart -t 0 pair' pair");
+    w1.ok("docker rm -f pair");
+    let started = || m1.ok("docker inspect -f {{.State.StartedAt}} pair");
+    let before = started();
+    let warning = "pair is down while its only task restarts";
+    m1.run("wardroom secret rotate pair --generate 16 --yes").refused(1, &[warning, "No such container"]);
+    assert_eq!(started(), before);
+    m1.ok("docker rm -f pair; wardroom service rm pair; wardroom secret rm pair");
 }
