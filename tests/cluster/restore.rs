@@ -195,9 +195,37 @@ fn a_worker_keeps_a_value_from_after_the_backup_until_the_restore_is_confirmed()
     assert!(names_value(), "the reused number is another version");
     assert_eq!(std::fs::read(&file).unwrap(), b"newer");
 
-    manager.run(&["swarm", "update", "--old-cluster-gone"]).ok();
+    let confirmed = manager.run(&["swarm", "update", "--old-cluster-gone"]);
+    assert!(confirmed.code == 0 && confirmed.err.contains("only on w1 is down while"), "{}", confirmed.err);
     machines.wait_files("web", "db", 1, b"newest");
     assert!(!names_value());
     let revoked = manager.run(&["secret", "revoke", "db", "--yes"]);
     assert!(!revoked.err.contains("tasks on w1"), "{}", revoked.err);
+}
+
+#[test]
+fn a_value_that_was_stored_again_reaches_all_workers_without_the_backups_value() {
+    if !namespaces_or_skip("a_value_that_was_stored_again_reaches_all_workers_without_the_backups_value") {
+        return;
+    }
+    let machines = Machines::cluster(&["m1", "w1", "w2"]);
+    let (manager, log) = (machines.named("m1"), machines.dir.path().join("seen"));
+    manager.feed(&["secret", "create", "db", "-"], b"old\n").ok();
+    let hook = format!("sh -c 'cat $WARDROOM_SECRETS_DIR/db >>{}'", log.display());
+    let create = "service create --name web --executor files --mode global --constraint node.role==worker --secret db \
+                  --update-monitor 1s --reload-cmd";
+    manager.run(&create.split(' ').chain([hook.as_str()]).collect::<Vec<_>>()).ok();
+    let backup = back_up(&machines);
+    for value in ["between\n", "newer\n"] {
+        manager.feed(&["secret", "rotate", "db", "-", "--yes"], value.as_bytes()).ok();
+    }
+    manager.run(&["swarm", "leave", "--force"]).ok();
+    restore(&machines, &backup).ok();
+    until("both have reported", || (manager.run(&["status"]).out.matches("backup: db@3").count() == 2).then_some(()));
+
+    std::fs::write(&log, "").unwrap();
+    manager.feed(&["secret", "rotate", "db", "-", "--yes", "--detach"], b"newer\n").ok();
+    manager.run(&["swarm", "update", "--old-cluster-gone"]).ok();
+    until("the rotation is done", || manager.run(&["rotation", "ls"]).out.contains("done").then_some(()));
+    assert_eq!(std::fs::read_to_string(&log).unwrap(), "newer\nnewer\n");
 }

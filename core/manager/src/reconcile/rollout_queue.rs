@@ -220,10 +220,19 @@ impl<'a> RolloutQueue<'a> {
 
     /// The files that an existing task should have, even if it has to be replaced to get them.
     fn desired_files(&self, task: &Task) -> Vec<SecretFile> {
+        if self.is_ahead_of_restore(task) {
+            return self.state.files_with(self.service, |grant| self.state.granted_version(grant));
+        }
         self.state.files_with(self.service, |grant| match self.version_to_keep(task, grant) {
             Some(version) => Some(version),
             None => self.version_for_new_task(grant),
         })
+    }
+
+    /// Whether the task's worker has newer values than the restored state lists for it. Such a task waits for no turn:
+    /// that would not keep its files as they are, but replace them with those of the backup.
+    fn is_ahead_of_restore(&self, task: &Task) -> bool {
+        task.node.as_ref().is_some_and(|node| self.state.keeps_newer_values(node))
     }
 
     /// Returns the version of the granted secret that `task` has now, if the task should keep it for the time being.
@@ -394,6 +403,9 @@ impl<'a> RolloutQueue<'a> {
         let mut files = self.files_without_restart(task);
         if task.node.is_none() {
             // The task is not running yet, so no change can make it fail.
+            return files;
+        }
+        if self.is_ahead_of_restore(task) {
             return files;
         }
         // An offline worker erases a revoked file as soon as it is back, and should have the replacement by then.

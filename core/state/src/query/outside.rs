@@ -62,10 +62,13 @@ impl State {
 
     /// Whether the worker gets no assignments, because it has values that are newer than the backup, or may have.
     pub fn is_worker_suspended(&self, node: &NodeId) -> bool {
-        self.suspect_machines().get(node).is_some_and(|machine| {
-            let may_have = machine.suspicion == Suspicion::NotReported && self.outside_held_since_ms().is_some();
-            may_have || !self.newer_values_kept_by(machine).is_empty()
-        })
+        let machine = self.suspect_machines().get(node);
+        let is_unknown = machine.is_some_and(|machine| machine.suspicion == Suspicion::NotReported);
+        (is_unknown && self.outside_held_since_ms().is_some()) || self.keeps_newer_values(node)
+    }
+
+    pub fn keeps_newer_values(&self, node: &NodeId) -> bool {
+        self.suspect_machines().get(node).is_some_and(|machine| !self.newer_values_kept_by(machine).is_empty())
     }
 
     /// Names the values for which a worker is suspended, as `NAME@N`. A secret that the backup lacks has no name, so

@@ -46,8 +46,9 @@ pub(super) fn report_newer_values(view: &ClusterView, findings: &mut Findings) {
         findings
             .add(Severity::Warning, Check::OldCluster.finding_name(hostname), what, About::ALL_NODES)
             .why(
-                "it gets no changes until you confirm that the old cluster is gone, which erases its files; first \
-                 store each value that you need, by passing its file to `secret rotate --detach`",
+                "it gets no changes until you confirm that the old cluster is gone, which replaces its files and \
+                 can restart its programs; first store each value that you need, by passing its file to \
+                 `secret rotate --detach`",
             )
             .command("wardroom swarm update --old-cluster-gone");
     }

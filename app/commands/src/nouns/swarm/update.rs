@@ -77,6 +77,10 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
     let erases_values = update.old_cluster_gone
         && session.cluster().await?.suspect_machines.iter().any(|machine| !machine.newer_values.is_empty());
     let ask = Ask::on_terminal_if(autolock_change.is_some() || erases_values);
+    if erases_values && !session.needs_plan(ask)? {
+        let effects = session.leader_plan(&request, plan.kind, &plan.name).await?;
+        effects.outages().for_each(|outage| session.output.warn(&outage));
+    }
     if !session.approve_request(ask, &mut request, plan).await? {
         return Ok(());
     }

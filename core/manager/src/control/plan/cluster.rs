@@ -1,7 +1,7 @@
 //! Plans a change of the cluster: its settings, its root certificate, and the keys of its managers.
 
-use wardroom_api::v1;
 use wardroom_api::v1::{CheckLevel, PlanAction};
+use wardroom_api::{OUTAGE, v1};
 use wardroom_state::State;
 use wardroom_state::model::cluster::Cluster;
 use wardroom_state::model::keys::{FIRST_UNLOCK_KEY_EPOCH, ManagerKeys};
@@ -119,12 +119,19 @@ fn add_restore_confirmation(plan: &mut Plan, state: &State) {
         let detail = "get the restored values, and restart services for them";
         plan.add_step(PlanAction::Swap, "synced Docker Swarms", detail);
     }
+    let mut hosts = Vec::new();
     for machine in state.suspect_machines().values() {
         let values = Vec::from_iter(state.newer_values_kept_by(machine));
         if !values.is_empty() {
-            let detail = format!("its tasks return to the backup, and lose {}", abbreviate_list(&values));
+            let detail = format!("its tasks get this cluster's current values, and lose {}", abbreviate_list(&values));
             plan.add_step(PlanAction::Destroy, format!("newer values on {}", machine.hostname), detail);
+            hosts.push(machine.hostname.clone());
         }
+    }
+    if !hosts.is_empty() {
+        let hosts = abbreviate_list(&hosts);
+        let text = format!("a service that runs only on {hosts}{OUTAGE}its programs restart there, all at once");
+        plan.add_check(CheckLevel::Warn, text);
     }
     if !state.retire_hooks().is_empty() {
         plan.add_check(CheckLevel::Warn, "a key that was rotated after the backup is revoked by now; rotate it first");
