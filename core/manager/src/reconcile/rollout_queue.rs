@@ -17,7 +17,7 @@ use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState, Upda
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
 use crate::placement::must_move_for_new_constraints;
-use crate::reconcile::settled::{has_health_check, has_reload_hook, needs_monitoring};
+use crate::reconcile::settled::{has_health_check, has_reload_hook, is_healthy, needs_monitoring};
 use crate::reconcile::shared_units;
 use crate::reconcile::slots::is_failed_version;
 use crate::stale_values::replace_at_ms;
@@ -191,7 +191,24 @@ impl<'a> RolloutQueue<'a> {
     }
 
     pub(crate) fn files_for_new_task(&self) -> Vec<SecretFile> {
-        self.state.files_with(self.service, |grant| self.version_for_new_task(grant))
+        self.state.files_with(self.service, |grant| self.version_to_start_with(grant))
+    }
+
+    fn version_to_start_with(&self, grant: &Grant) -> Option<&'a Version> {
+        self.version_during_first_trial(grant).or_else(|| self.version_for_new_task(grant))
+    }
+
+    /// The previous version of the granted secret, while host programs have the new one and none has passed with it. A
+    /// machine that boots meanwhile starts with that, and takes its turn later.
+    fn version_during_first_trial(&self, grant: &Grant) -> Option<&'a Version> {
+        let rotation = self.state.running_rotation(&grant.secret)?;
+        if !has_reload_hook(self.service) || grant.pinned.is_some() || rotation.phase == RotationPhase::RollingBack {
+            return None;
+        }
+        let has_new_version = |task: &&Task| task.node.is_some() && has_version(task, &grant.secret, rotation.to);
+        let mut trials = self.live_tasks().filter(has_new_version).peekable();
+        let is_untested = trials.peek().is_some() && trials.all(|task| !is_healthy(self.state, task));
+        self.state.version_with_value(&grant.secret, rotation.from?).filter(|_| is_untested)
     }
 
     /// The version of the granted secret that a new task gets. That is normally the version that the grant refers to.
@@ -225,6 +242,7 @@ impl<'a> RolloutQueue<'a> {
         }
         self.state.files_with(self.service, |grant| match self.version_to_keep(task, grant) {
             Some(version) => Some(version),
+            None if task.node.is_none() => self.version_to_start_with(grant),
             None => self.version_for_new_task(grant),
         })
     }

@@ -86,6 +86,26 @@ fn a_value_goes_no_further_while_its_only_trial_is_unknown() {
 }
 
 #[test]
+fn a_task_that_starts_during_the_first_trial_waits_for_its_turn() {
+    let mut cluster = two_units();
+    let rotation = cluster.rotate("db");
+    cluster.rounds();
+    let first = cluster.task_on("w1");
+    cluster.report_health(&first, "starting");
+    let before = cluster.task_on("w2");
+    // This is what a worker reports after a reboot.
+    cluster.fail(&before);
+    cluster.rounds();
+    cluster.wait_ms(6_000);
+    cluster.rounds();
+    let new = cluster.live().into_iter().find(|task| task.id != first && task.id != before).expect("a new task");
+    assert_eq!(new.files[0].version, 1);
+    cluster.report_health(&first, "healthy");
+    cluster.settle_in_time();
+    assert_eq!((cluster.phase(&rotation), cluster.versions("db")), (RotationPhase::Done, vec![2, 2]));
+}
+
+#[test]
 fn units_that_return_together_take_turns() {
     let mut cluster = offline_units();
     bring_back(&mut cluster, "w1");
