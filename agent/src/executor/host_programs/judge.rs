@@ -144,6 +144,15 @@ impl Trial {
         Duration::from_millis(longest_watch_ms(u64::try_from(self.monitor.as_millis()).unwrap_or(u64::MAX)))
     }
 
+    /// Whether the cause of a failure lasts without a crash: a unit has exited, or its workers keep exiting.
+    pub(super) fn is_still_failing(&self, now: &Observation) -> bool {
+        let has_exited = |(program, sample): (&Program, &Sample)| {
+            matches!(program, Program::Unit(_)) && sample.must_run && sample.phase == Phase::Stopped
+        };
+        now.programs.iter().any(has_exited)
+            || (now.has_running_program() && !self.lasting_groups.is_subset(&now.stable_groups(self.monitor)))
+    }
+
     /// Returns the result once it is known. `elapsed` counts from the end of the reload hook.
     pub(super) fn judge(&mut self, last: &Observation, now: &Observation, elapsed: Duration) -> Option<ProgramHealth> {
         if let Some(crash) = now.find_crash(&self.before, last) {
@@ -264,6 +273,9 @@ mod tests {
         assert_eq!(trial(Observation::default(), |at| worker(at, 0)), "5 healthy");
         assert_eq!(trial(Observation::default(), |at| worker(1, at.saturating_sub(2))), "7 healthy");
         assert_eq!(trial(worker(99, 60), |at| worker(at.min(2), at.saturating_sub(2))), "7 healthy");
+
+        let failed = Trial::new(worker(99, 60), Duration::from_secs(5), true);
+        assert!(failed.is_still_failing(&worker(1, 1)) && !failed.is_still_failing(&worker(1, 5)));
 
         let mut resumed = Trial { is_resumed: true, ..Trial::new(worker(1, 0), Duration::from_secs(5), true) };
         let judge = |at: u32| resumed.judge(&worker(1, 0), &worker(at, 0), Duration::from_secs(at.into()));

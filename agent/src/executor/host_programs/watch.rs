@@ -24,6 +24,8 @@ const FAILURE_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Watch {
     observer: Observer,
     trial: Option<Trial>,
+    /// Its result is repeated while the cause lasts, because a leader that was unreachable sees only the last report.
+    failed_trial: Option<(Trial, ProgramHealth)>,
     first: Option<Observation>,
     last: Observation,
     health: Option<ProgramHealth>,
@@ -35,7 +37,7 @@ impl Watch {
     pub(super) fn start(observer: Observer, trial: Option<Trial>) -> BoxStream<'static, ProgramHealth> {
         let first = trial.as_ref().map(|trial| trial.before.clone());
         let (last, health_check) = (first.clone().unwrap_or_default(), HealthCheck::default());
-        let watch = Self { observer, trial, last, first, health: None, health_check };
+        let watch = Self { observer, trial, failed_trial: None, last, first, health: None, health_check };
         unfold(watch, async |mut watch| {
             // What a check has said about a program that was stopped is void.
             if matches!(watch.health, None | Some(ProgramHealth::Stopped)) {
@@ -68,7 +70,9 @@ impl Watch {
                 Some(now) => {
                     let last = std::mem::replace(&mut self.last, now);
                     if let Some(health) = trial.judge(&last, &self.last, elapsed) {
-                        if !health.is_failure() {
+                        if health.is_failure() {
+                            self.failed_trial = Some((trial, health.clone()));
+                        } else {
                             note_stop_causes(&self.observer, &self.last).await;
                         }
                         return health;
@@ -110,7 +114,9 @@ impl Watch {
         let crash = now.find_crash(self.first.get_or_insert_with(|| now.clone()), &self.last);
         self.last = now;
         note_stop_causes(&self.observer, &self.last).await;
-        Some(crash.map_or_else(|| self.last.health(EVENT_DELAY), ProgramHealth::Failed))
+        self.failed_trial.take_if(|(trial, _)| crash.is_none() && !trial.is_still_failing(&self.last));
+        let lasting = self.failed_trial.as_ref().map(|(_, failure)| failure.clone());
+        Some(crash.map(ProgramHealth::Failed).or(lasting).unwrap_or_else(|| self.last.health(EVENT_DELAY)))
     }
 }
 
