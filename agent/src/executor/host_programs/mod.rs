@@ -124,8 +124,8 @@ impl HostPrograms {
         self.is_on_trial = trial.is_some();
         if let Some(trial) = &mut trial {
             trial.is_resumed = change.resumes_trial;
-            // Soon after a rollback, no process is old yet. Only the last trial knows what is normal.
-            if self.hook_ended_at.get_mut().elapsed() < 2 * trial.time_limit() {
+            // Soon after a rollback, or after a crash, no process is old. Only the last trial knows what is normal.
+            if self.hook_ended_at.get_mut().elapsed() < 2 * trial.time_limit() || !trial.before.has_running_program() {
                 trial.lasting_groups.append(&mut self.lasting_groups);
             }
             self.lasting_groups.clone_from(&trial.lasting_groups);

@@ -11,13 +11,13 @@ use wardroom_api::host_files::short_unit_name;
 use wardroom_api::v1::reload::How;
 use wardroom_engine::{Engine, EngineError};
 
-use super::judge::{Observation, Phase, Program, Sample, Trial};
+use super::judge::{Group, Observation, Phase, Program, Sample, Trial};
 use super::stopped_units::StoppedUnits;
 use super::unit_state::{UnitState, ask_systemd};
 use crate::executor::health::command_of;
 use crate::executor::reload::parse_pidfile;
 use crate::executor::{FileChange, Job};
-use crate::reads::{Children, process_start_time};
+use crate::reads::{Children, process_age, process_start_time};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(5);
 /// The exit codes of containers that SIGKILL or SIGTERM has stopped.
@@ -64,8 +64,18 @@ impl Observer {
             before.parents.clear();
         }
         let has_hook = self.job.run.reload.is_some();
-        (has_hook || before.has_running_program() || before.oldest_reader.is_some())
-            .then(|| Trial::new(before, change.monitor, has_hook))
+        if !has_hook && !before.has_running_program() && before.oldest_reader.is_none() {
+            return None;
+        }
+        // The workers of a program that has just been restarted have had no time to show that they last.
+        let is_young = |program: &Program| {
+            let age = before.programs.get(program).and_then(|sample| process_age(sample.pid));
+            change.count_before.is_some() && age.is_some_and(|age| age < 2 * change.monitor)
+        };
+        let young: Vec<Group> = before.oldest_workers.keys().cloned().filter(is_young).map(Some).collect();
+        let mut trial = Trial::new(before, change.monitor, has_hook);
+        trial.lasting_groups.extend(young);
+        Some(trial)
     }
 
     /// Returns `None` if an answer is missing. The units of `earlier` are included, even if they have ended since.

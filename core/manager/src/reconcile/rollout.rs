@@ -356,6 +356,11 @@ fn progress_of_pending_task<'a>(
     task: &'a Task,
     decision: &mut Decision,
 ) -> SlotProgress<'a> {
+    let is_rotation = rollout.started_at_ms == 0;
+    if is_rotation && let Some(until_ms) = queue.starting_until_ms(task) {
+        decision.wake_at(until_ms);
+        return SlotProgress::InProgress;
+    }
     let successor_failed = slot.ended_tasks().first().is_some_and(|last_ended| {
         last_ended.created_at_ms > task.created_at_ms && failed_during_rollout(queue, rollout, last_ended)
     });

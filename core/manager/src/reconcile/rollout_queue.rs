@@ -198,15 +198,17 @@ impl<'a> RolloutQueue<'a> {
         self.version_during_first_trial(grant).or_else(|| self.version_for_new_task(grant))
     }
 
-    /// The previous version of the granted secret, while host programs have the new one and none has passed with it. A
-    /// machine that boots meanwhile starts with that, and takes its turn later.
+    /// The previous version of the granted secret, if host programs have got the new one and none has passed with it.
+    /// A machine that boots meanwhile starts with that, and takes its turn later, even if it was the one to try it.
     fn version_during_first_trial(&self, grant: &Grant) -> Option<&'a Version> {
         let rotation = self.state.running_rotation(&grant.secret)?;
         if !has_reload_hook(self.service) || grant.pinned.is_some() || rotation.phase == RotationPhase::RollingBack {
             return None;
         }
         let has_new_version = |task: &&Task| task.node.is_some() && has_version(task, &grant.secret, rotation.to);
-        let mut trials = self.live_tasks().filter(has_new_version).peekable();
+        // A task that has to be replaced would never get the new version, if an ended task held it back.
+        let counts = |task: &&Task| task.is_live() || !self.is_restarted_by(rotation);
+        let mut trials = self.reachable_tasks().filter(has_new_version).filter(counts).peekable();
         let is_untested = trials.peek().is_some() && trials.all(|task| !is_healthy(self.state, task));
         self.state.version_with_value(&grant.secret, rotation.from?).filter(|_| is_untested)
     }

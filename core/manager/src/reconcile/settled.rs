@@ -1,6 +1,7 @@
 //! Decides whether a task is healthy, and when it has settled: when it has stayed healthy for its service's monitor
 //! time.
 
+use wardroom_api::host_files::longest_watch_ms;
 use wardroom_api::{ProgramHealth, TaskActivity};
 use wardroom_state::State;
 use wardroom_state::model::file_record::{FileRecord, FileRecordKey, FileRecordState, Reading};
@@ -141,6 +142,17 @@ impl RolloutQueue<'_> {
         let mut others = self.live_tasks().filter(|other| program_health(state, other) != ProgramHealth::Stopped);
         let has_passed_elsewhere = others.any(|other| is_up_to_date(other) && is_healthy(state, other));
         (!has_passed_elsewhere).then_some(task)
+    }
+
+    /// Until when a rotation waits for the host programs of a new task to start. The worker judges a new value by how
+    /// they ran with the previous one.
+    pub(crate) fn starting_until_ms(&self, task: &Task) -> Option<i64> {
+        let is_starting = has_reload_hook(self.service)
+            && task.node.is_some()
+            && (task.status.state < TaskState::Running || is_reloading(task) || is_on_trial(self.state, task));
+        let watch_ms = longest_watch_ms(self.service.spec.update.monitor_ms);
+        let until_ms = task.created_at_ms.saturating_add_unsigned(watch_ms);
+        (is_starting && until_ms > self.now_ms).then_some(until_ms)
     }
 
     /// Returns when the task counts as settled, that is, as having stayed healthy for `monitor_ms`.

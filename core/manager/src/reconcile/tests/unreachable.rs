@@ -106,6 +106,26 @@ fn a_task_that_starts_during_the_first_trial_waits_for_its_turn() {
 }
 
 #[test]
+fn a_machine_that_reboots_during_its_trial_first_runs_with_the_previous_value() {
+    let mut cluster = two_units();
+    let rotation = cluster.rotate("db");
+    cluster.rounds();
+    let (first, other) = (cluster.task_on("w1"), cluster.task_on("w2"));
+    cluster.report_health(&first, "starting");
+    cluster.report(&first, TaskState::Shutdown);
+    cluster.rounds();
+    cluster.wait_ms(6_000);
+    cluster.rounds();
+    let new = cluster.live_ids().into_iter().find(|task| *task != other).expect("a new task");
+    cluster.report_health(&new, "starting");
+    cluster.rounds();
+    assert!(cluster.live().iter().all(|task| task.files[0].version == 1));
+    cluster.report_health(&new, "healthy");
+    cluster.settle_in_time();
+    assert_eq!((cluster.phase(&rotation), cluster.versions("db")), (RotationPhase::Done, vec![2, 2]));
+}
+
+#[test]
 fn units_that_return_together_take_turns() {
     let mut cluster = offline_units();
     bring_back(&mut cluster, "w1");
