@@ -482,6 +482,11 @@ impl Ledger {
         }
     }
 
+    fn has_unacknowledged_state(&self, task: &TaskId) -> bool {
+        let in_flight = self.in_flight.iter().map(|(batch, _)| batch);
+        in_flight.chain([&self.pending]).any(|batch| batch.tasks.contains_key(task))
+    }
+
     /// Whether everything was sent and acknowledged.
     fn is_idle(&self) -> bool {
         self.in_flight.is_none() && self.pending.is_empty() && self.urgent.is_empty() && !self.inventory_pending
@@ -554,6 +559,10 @@ impl Outbox {
                 () = sleep_until(wake_at.unwrap_or_else(Instant::now)), if wake_at.is_some() => {}
             }
         }
+    }
+
+    pub(crate) async fn wait_until_state_is_acknowledged(&self, task: &TaskId) {
+        let _ = self.0.subscribe().wait_for(|ledger| !ledger.has_unacknowledged_state(task)).await;
     }
 
     pub(crate) async fn wait_until_acknowledged(&self) {

@@ -51,6 +51,7 @@ fn the_package_works_as_the_manual_says() {
     rollouts::a_unit_is_restarted_on_one_machine_at_a_time_and_watched(&site.machines);
     rollouts::a_process_that_is_down_does_not_block_its_repair(m1);
     rollouts::a_health_check_catches_a_program_that_stays_up(&site.machines);
+    rollouts::a_bad_value_fails_although_its_trial_is_disturbed(&site.machines);
     proofs::a_key_is_retired_once_all_its_units_have_restarted(m1);
     recipes::one_compose_file_serves_development_and_production(m1);
     scans::the_timers_unit_fails_while_a_value_is_found(m1);

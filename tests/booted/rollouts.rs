@@ -294,3 +294,39 @@ pub(crate) fn a_machine_without_its_container_goes_first(m1: &Machine, w1: &Mach
     assert_eq!(started(), before);
     m1.ok("docker rm -f pair; wardroom service rm pair; wardroom secret rm pair");
 }
+
+pub(crate) fn a_bad_value_fails_although_its_trial_is_disturbed([m1, w1, m2]: &[Machine; 3]) {
+    // The server stays up, and replaces its worker. With the key `once`, the server itself crashes one time.
+    let server = "key=$(cat $CREDENTIALS_DIRECTORY/key); echo $key $(hostname) >>/srv/shared/forks.log
+        if [ $key = once ] && [ ! -e /run/crashed ]; then read go </run/crash; : >/run/crashed; exit 3; fi
+        while :; do (if [ $key = bad ]; then sleep 0.7; else sleep 9999; fi; :); done";
+    let unit = "[Service]\nRestart=always\nLoadCredential=key:/run/wardroom/files/forks/forks\nExecStart=sh /srv/forks";
+    for machine in [m2, w1] {
+        machine.write("/srv/forks", server);
+        machine.write("/etc/systemd/system/forks.service", unit);
+    }
+    m1.ok("printf good | wardroom secret create forks -; wardroom service create --name forks --executor files \
+           --mode global --constraint node.hostname!=m1 --secret forks --restart-unit forks --update-monitor 3s");
+    let rotate = |value: &str| {
+        m1.ok(&format!(": >forks.log; printf {value} | wardroom secret rotate forks - --yes --detach"));
+        m1.wait_until(&format!("grep {value} forks.log"));
+    };
+    let is_rolled_back = || {
+        m1.wait_until("wardroom rotation inspect forks | grep -i 'phase.*rolled.back'");
+        assert_eq!(m1.ok("grep -v good forks.log | cut -d ' ' -f 2 | sort -u"), "m2");
+    };
+
+    rotate("bad");
+    m2.ok("systemctl stop wardroom; systemctl start wardroom");
+    is_rolled_back();
+
+    m2.ok("mkfifo /run/crash");
+    rotate("once");
+    m2.host().unplug();
+    m2.ok("echo >/run/crash");
+    // The worker would report a recovery ten seconds after the crash.
+    m2.wait_until("test -e /run/crashed && test $(($(date +%s) - $(stat -c %Y /run/crashed))) -gt 14");
+    m2.host().plug_in();
+    is_rolled_back();
+    m1.ok("wardroom service rm forks; wardroom secret rm forks");
+}

@@ -159,10 +159,17 @@ impl<'a> Supervisor<'a> {
                 sleep(RECORD_UPDATE_DELAY).await;
             };
             let awaits_hook = self.job.run.reload.is_some() && self.pending.notification.is_some();
+            let next_event = async {
+                // Only the latest state is sent, so a recovery during a network outage would hide the failure.
+                if self.job.run.reload.is_some() && ProgramHealth::parse(&self.report.health).is_failure() {
+                    self.context.shared.outbox.wait_until_state_is_acknowledged(&self.context.task.id).await;
+                }
+                self.running.next_event().await
+            };
             let event = tokio::select! {
                 biased;
                 // The host's programs are not watched while their hook keeps failing.
-                event = self.running.next_event(), if !awaits_hook => event,
+                event = next_event, if !awaits_hook => event,
                 () = self.files.wait_for_order() => {
                     attempt = Attempt::First;
                     backoff.reset();

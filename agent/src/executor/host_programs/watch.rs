@@ -24,7 +24,7 @@ const FAILURE_INTERVAL: Duration = Duration::from_secs(10);
 pub(super) struct Watch {
     observer: Observer,
     trial: Option<Trial>,
-    /// Its result is repeated while the cause lasts, because a leader that was unreachable sees only the last report.
+    /// Its result is repeated while the cause lasts, because only a trial notices workers that keep exiting.
     failed_trial: Option<(Trial, ProgramHealth)>,
     first: Option<Observation>,
     last: Observation,
