@@ -186,7 +186,10 @@ fn a_worker_keeps_a_value_from_after_the_backup_until_the_restore_is_confirmed()
     manager.feed(&["secret", "rotate", "db", "-", "--yes"], b"newer").ok();
     let file = machines.file(&machines.wait_files("web", "db", 1, b"newer")[0], "db").unwrap();
     manager.run(&["swarm", "leave", "--force"]).ok();
+    machines.namespaces.host(1).unplug();
     restore(&machines, &backup).ok();
+    assert!(manager.run(&["swarm", "update", "--old-cluster-gone", "--plan"]).ok().contains("no report yet from w1"));
+    machines.namespaces.host(1).plug_in();
 
     let names_value = || manager.run(&["status"]).out.contains("w1 has values that are newer than the backup: db@2");
     until("status names the newer value", || names_value().then_some(()));

@@ -74,12 +74,14 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
             .caution("a manager's disk can then be read without a key"),
         None => Plan::for_cluster("Change the cluster's settings", "change them"),
     };
-    let erases_values = update.old_cluster_gone
-        && session.cluster().await?.suspect_machines.iter().any(|machine| !machine.newer_values.is_empty());
-    let ask = Ask::on_terminal_if(autolock_change.is_some() || erases_values);
-    if erases_values && !session.needs_plan(ask)? {
-        let effects = session.leader_plan(&request, plan.kind, &plan.name).await?;
-        effects.outages().for_each(|outage| session.output.warn(&outage));
+    let mut warnings = Vec::new();
+    if update.old_cluster_gone {
+        warnings = session.leader_plan(&request, plan.kind, &plan.name).await?.checks;
+        warnings.retain(|check| check.level() == v1::CheckLevel::Warn);
+    }
+    let ask = Ask::on_terminal_if(autolock_change.is_some() || !warnings.is_empty());
+    if !session.needs_plan(ask)? {
+        warnings.iter().for_each(|warning| session.output.warn(&warning.text));
     }
     if !session.approve_request(ask, &mut request, plan).await? {
         return Ok(());

@@ -6,6 +6,7 @@ use wardroom_state::State;
 use wardroom_state::model::cluster::Cluster;
 use wardroom_state::model::keys::{FIRST_UNLOCK_KEY_EPOCH, ManagerKeys};
 use wardroom_state::model::node::{Node, NodeState};
+use wardroom_state::model::unconfirmed_copy::Suspicion;
 use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::{Health, Plan, abbreviate_list, counted, key_fingerprint_inputs};
@@ -131,6 +132,16 @@ fn add_restore_confirmation(plan: &mut Plan, state: &State) {
     if !hosts.is_empty() {
         let hosts = abbreviate_list(&hosts);
         let text = format!("a service that runs only on {hosts}{OUTAGE}its programs restart there, all at once");
+        plan.add_check(CheckLevel::Warn, text);
+    }
+    let silent = state.suspect_machines().values().filter(|machine| machine.suspicion == Suspicion::NotReported);
+    let silent: Vec<String> = silent.map(|machine| machine.hostname.clone()).collect();
+    if !silent.is_empty() {
+        let text = format!(
+            "no report yet from {}, so any values there that are newer than the backup would be lost; to see them \
+             first, wait until `wardroom node ls` shows each as Ready",
+            abbreviate_list(&silent)
+        );
         plan.add_check(CheckLevel::Warn, text);
     }
     if !state.retire_hooks().is_empty() {
