@@ -146,6 +146,7 @@ fn findings_are_sent_while_the_disk_has_no_room_to_record_them() {
     join(&worker, &manager, "worker").ok();
     let receiver = Receiver::start();
     line(&manager, &format!("alert add pager webhook --url {}", receiver.url("/")));
+    assert!(manager.run(&["status"]).out.contains("has less than 512 MiB free"));
     let fill = disk.fill();
     let create = |number: u32| manager.feed(&["secret", "create", &format!("s{number}"), "-"], &vec![b'a'; 400_000]);
     assert!((0..60).any(|number| create(number).code != 0), "the disk gets full");

@@ -75,6 +75,8 @@ pub const TAKE_OVER_LABEL: &str = "wardroom.take-over";
 pub const PARKED_CONSTRAINT: &str = "node.id==parked-by-wardroom";
 /// The minimum number of characters in the passphrase of a backup.
 pub const PASSPHRASE_MIN: usize = 12;
+/// The free disk space that a manager needs. It has to fit the Raft log, and a new snapshot next to the previous one.
+pub const FREE_BYTES_MIN: u64 = 512 << 20;
 /// The label that marks a service whose program renders its secrets into other files. The managers record those files
 /// as copies of the secrets.
 pub const RENDERED_FILES_LABEL: &str = "wardroom.render";

@@ -3554,6 +3554,9 @@ pub struct LogStatus {
     /// of a snapshot for which the disk had no room; 0: none
     #[prost(uint64, tag = "10")]
     pub unsaved_snapshot_bytes: u64,
+    /// the disk has less free space than a manager should have
+    #[prost(bool, tag = "11")]
+    pub is_disk_low: bool,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct KeyStatus {

@@ -33,6 +33,11 @@ pub trait Disk: Send + Sync {
     fn unlink(&self, path: &str) -> io::Result<()>;
     /// Makes earlier creations, renames and removals of files in a directory durable.
     fn sync_dir(&self, dir: &str) -> io::Result<()>;
+    /// Returns how much space is left on the disk, if that is known.
+    fn free_bytes(&self) -> Option<u64> {
+        None
+    }
+
     /// Returns how long the syncs since the previous call would have taken on a real disk. A real disk returns zero.
     ///
     /// A simulated disk must not block the thread, so its syncs return at once. The log's writer then sleeps for this

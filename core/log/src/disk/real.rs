@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use rustix::fs::{CWD, RenameFlags, renameat_with};
+use rustix::fs::{CWD, RenameFlags, renameat_with, statvfs};
 use rustix::io::Errno;
 
 use super::{Disk, DiskFile, check_path, parent_of};
@@ -48,6 +48,10 @@ impl RealDisk {
 }
 
 impl Disk for RealDisk {
+    fn free_bytes(&self) -> Option<u64> {
+        statvfs(&self.root).ok().map(|stats| stats.f_bavail.saturating_mul(stats.f_frsize))
+    }
+
     fn create_dir(&self, dir: &str) -> io::Result<()> {
         match DirBuilder::new().mode(0o700).create(self.path(dir)?) {
             Err(error) if error.kind() == io::ErrorKind::AlreadyExists => Ok(()),

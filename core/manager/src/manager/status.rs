@@ -30,7 +30,7 @@ const TERMS_REPORTED: usize = 16;
 /// How long a leader counts as confirmed by a quorum if it is the only voter. It is a quorum on its own, so this is
 /// practically forever.
 const ONLY_VOTER_CONFIRMED_FOR: Duration = Duration::from_secs(365 * 24 * 3600);
-/// How often a full disk is checked again. Without a check, the manager might not notice that space was freed.
+/// How often the disk is checked. Nothing tells the manager when other programs use or free its space.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A follower that has accepted no entries for this long is reported as stalled.
 const STALLED_AFTER: Duration = Duration::from_secs(10);
@@ -70,8 +70,6 @@ struct ReporterState {
     /// Only on a leader: the time at which the last acknowledgement from a quorum becomes too old to prove that this
     /// manager still leads.
     confirmed_until: Option<Instant>,
-    /// When to check again whether the disk is still full. `None` if no check is scheduled.
-    next_disk_check: Option<Instant>,
     /// Only on a leader: when it first saw each of its followers, by node id.
     follower_since: BTreeMap<String, Instant>,
     /// On a leader: the node ids of the followers that accept no entries.
@@ -81,10 +79,10 @@ struct ReporterState {
 impl Reporter {
     /// Publishes the first status, and spawns the task that keeps it up to date until the manager stops.
     pub(crate) fn start(self, tasks: &BackgroundTasks) -> Reports {
-        let mut state = ReporterState::default();
+        let state = ReporterState::default();
         let raft_status = self.context.consensus.status();
         let senders = Senders {
-            status: watch::Sender::new(self.build_status(&raft_status, &mut state)),
+            status: watch::Sender::new(self.build_status(&raft_status, &state)),
             members: watch::Sender::new(raft_status.members()),
         };
         let reports = Reports { status: senders.status.subscribe(), members: senders.members.subscribe() };
@@ -109,6 +107,7 @@ impl Reporter {
 
         let mut next_publish = Instant::now();
         let mut next_data_check = next_publish;
+        let mut next_disk_check = next_publish + DISK_CHECK_INTERVAL;
         let mut is_status_outdated = true;
         loop {
             // Raft's log positions (its data metrics) are normally checked only every `DATA_INTERVAL`. But a new leader
@@ -144,11 +143,9 @@ impl Reporter {
                 Ok(()) = clock_problem.changed() => is_status_outdated = true,
                 Ok(()) = sources.changed() => is_status_outdated = true,
                 Ok(()) = slow_motion.changed() => is_status_outdated = true,
-                () = sleep_until_or_forever(state.next_disk_check) => {
-                    // Asking the log for its free space makes it check again whether the disk is full.
-                    self.context.consensus.log.check_space(0).await;
-                    state.next_disk_check = None;
-                    is_status_outdated = true;
+                () = tokio::time::sleep_until(next_disk_check) => {
+                    is_status_outdated |= self.check_disk(&senders).await;
+                    next_disk_check = Instant::now() + DISK_CHECK_INTERVAL;
                 }
                 () = sleep_until_or_forever(state.confirmed_until) => {
                     state.confirmed_until = None;
@@ -161,11 +158,22 @@ impl Reporter {
                     // The timeouts, which the status reports, depend on the number of nodes.
                     let node_count = self.context.replica.read(|replicated| replicated.nodes().len());
                     self.context.consensus.timing.note_node_count(node_count);
-                    let status = self.build_status(&self.context.consensus.status(), &mut state);
+                    let status = self.build_status(&self.context.consensus.status(), &state);
                     senders.status.send_replace(status);
                 }
             }
         }
+    }
+
+    /// Returns whether the published status may be wrong about the disk's space.
+    async fn check_disk(&self, senders: &Senders) -> bool {
+        let log = &self.context.consensus.log;
+        if senders.status.borrow().is_disk_full {
+            // Asking the log for its free space makes it check again whether the disk is full.
+            log.check_space(0).await;
+            return true;
+        }
+        senders.status.borrow().log.is_some_and(|published| published.is_disk_low != log.is_low())
     }
 
     /// After a change in Raft, updates `state` and publishes the new leadership and members. Returns `true` if this
@@ -251,7 +259,7 @@ impl Reporter {
     }
 
     /// Builds this manager's current status. If the disk is full, this also schedules the next check of the disk.
-    fn build_status(&self, raft_status: &RaftStatus, state: &mut ReporterState) -> v1::ManagerStatus {
+    fn build_status(&self, raft_status: &RaftStatus, state: &ReporterState) -> v1::ManagerStatus {
         let Context { config, consensus, .. } = &self.context;
         // The digest is a hash of the cluster state, which shows whether the managers' copies agree.
         let (applied, digest) = consensus.run_blocking(|| self.context.replica.digest());
@@ -259,10 +267,6 @@ impl Reporter {
         let at_ms = self.context.clock.now_ms();
 
         let is_disk_full = consensus.log.is_full();
-        if is_disk_full && state.next_disk_check.is_none() {
-            state.next_disk_check = Some(Instant::now() + DISK_CHECK_INTERVAL);
-        }
-
         let timing = consensus.timing.current();
         let term_starts = consensus.log.reader().term_starts(TERMS_REPORTED).into_iter();
         let quorum_acked_ms = match raft_status.quorum_acked_ms_ago {

@@ -1,7 +1,7 @@
 //! Reports a lost quorum, and managers that are unreachable, lag behind or have a slow disk.
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::ManagerStatus;
+use wardroom_api::{ClusterView, FREE_BYTES_MIN};
 
 use super::{About, Check, Findings, Severity};
 use crate::managers::{LAG_WARNING_ENTRIES, Manager, Quorum, managers};
@@ -81,7 +81,7 @@ fn report_replication(view: &ClusterView, manager: &Manager<'_>, display_name: &
     }
 }
 
-/// Reports the problems that a manager lists in its own status, and a slow disk.
+/// Reports the problems that a manager lists in its own status, and a slow or nearly full disk.
 fn report_status_problems(status: &ManagerStatus, hostname: &str, display_name: &str, findings: &mut Findings) {
     for problem in &status.troubles {
         findings
@@ -90,6 +90,14 @@ fn report_status_problems(status: &ManagerStatus, hostname: &str, display_name: 
     }
 
     let Some(log) = &status.log else { return };
+    if log.is_disk_low {
+        let name = Check::ManagerTrouble.finding_name(&format!("{hostname}/disk"));
+        let what = format!("the disk of manager {display_name} has less than {} MiB free", FREE_BYTES_MIN >> 20);
+        findings
+            .add(Severity::Warning, name, what, About::Managers)
+            .why("a manager with a full disk accepts no changes; free up space")
+            .command(RAFT_STATUS_COMMAND);
+    }
     let write_ms = log.fsync_p50_us / 1000;
     if write_ms >= SLOW_WRITE_MS {
         let what = format!("the disk of manager {display_name} is slow");

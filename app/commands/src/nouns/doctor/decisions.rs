@@ -5,6 +5,7 @@ use std::io;
 
 use serde::Deserialize;
 use serde_json::Value;
+use wardroom_api::FREE_BYTES_MIN;
 use wardroom_engine::LocalEngineError;
 use wardroom_keys::KeyMemory;
 use wardroom_view::attention::SLOW_WRITE_MS;
@@ -14,8 +15,6 @@ use crate::time;
 
 /// The largest difference between clocks that is not a problem. The managers use the same limit.
 const CLOCK_TOLERANCE_MS: u64 = 10_000;
-/// The free disk space that a manager needs. It has to fit the Raft log, and a new snapshot next to the previous one.
-const FREE_BYTES_MIN: u64 = 512 << 20;
 
 /// The result of one check.
 #[derive(Debug, PartialEq, Eq)]

@@ -330,7 +330,7 @@ fn manager_json(manager: &v1::ManagerStatus) -> Value {
 fn log_json(log: &v1::LogStatus) -> Value {
     object!(log =>
         segments, bytes, appends, records, fsync_p50_us, fsync_p99_us, write_us, snapshot_bytes,
-        unsaved_snapshot_bytes,
+        unsaved_snapshot_bytes, is_disk_low,
         snapshot_at: time::rfc3339(log.snapshot_at_ms),
     )
 }

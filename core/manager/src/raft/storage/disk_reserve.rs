@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use parking_lot::Mutex;
 use tokio::runtime::{Handle, RuntimeFlavor};
+use wardroom_api::FREE_BYTES_MIN;
 use wardroom_log::{Disk, LogOptions, Spawn, create_zeros, is_no_space};
 
 /// Extra bytes that a file system may need for the metadata of a new segment file.
@@ -60,6 +61,10 @@ impl DiskReserve {
         let disk = Arc::clone(disk);
         let exists = AtomicBool::new(true);
         Arc::new(Self { disk, spawn, path, exists, file_lock: Mutex::default() })
+    }
+
+    pub(crate) fn is_disk_low(&self) -> bool {
+        self.disk.free_bytes().is_some_and(|bytes| bytes < FREE_BYTES_MIN)
     }
 
     pub(crate) fn exists(&self) -> bool {

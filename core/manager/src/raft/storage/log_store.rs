@@ -211,6 +211,7 @@ impl LogStore {
             snapshot_bytes,
             snapshot_at_ms,
             unsaved_snapshot_bytes: snapshots.unsaved_bytes(),
+            is_disk_low: self.is_low(),
             write_us: u64::try_from(self.0.timing.write_time().as_micros()).unwrap_or(u64::MAX),
         }
     }
@@ -273,6 +274,11 @@ impl LogStore {
     pub(crate) fn is_full(&self) -> bool {
         let reserves = &self.0.reserves;
         !self.has_space_for_segment() || !reserves.for_log.exists() || !reserves.for_snapshot.exists()
+    }
+
+    /// Whether the disk is nearly full. The log notices that only later, because its files are allocated ahead.
+    pub(crate) fn is_low(&self) -> bool {
+        self.0.reserves.for_log.is_disk_low()
     }
 
     /// Returns a receiver that wakes when a check finds that the disk has become full, or has space again.
