@@ -280,7 +280,11 @@ fn update_failure(context: &ServiceContext<'_>, summary: &str, update: &UpdateSt
         Some(task) => format!(" ({})", context.describe_task_failure(task)),
         None => String::new(),
     };
-    context.failure(format!("{summary}{cause}"), Advice::FixAndUpdate)
+    let mut failure = context.failure(format!("{summary}{cause}"), Advice::FixAndUpdate);
+    if update.state() == UpdateState::Paused && context.service.previous_spec.is_some() {
+        failure.advice += &format!(", or undo the update with `wardroom service rollback {}`", context.spec.name);
+    }
+    failure
 }
 
 /// The task whose id is in the leader's message about the update, or else the task that failed last.
