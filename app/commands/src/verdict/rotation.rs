@@ -147,6 +147,10 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     if let Some(text) = delivery.unreachable_text() {
         verdict.note(NoteLevel::Warning, text);
     }
+    let kept = secrets::files_without_grant(view, secret_id).filter(|file| file.version != *to);
+    if let Some(used) = secrets::describe_files_without_grant(view, kept) {
+        verdict.note(NoteLevel::Warning, format!("an earlier version is no longer granted, but {used}"));
+    }
     // On a Docker Swarm, a finished rotation has a message only if the old version could not be removed.
     if !capabilities.runs_rotations && !rotation.message.is_empty() {
         verdict.note(NoteLevel::Warning, &rotation.message);

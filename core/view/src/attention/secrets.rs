@@ -47,11 +47,18 @@ const UNUSED: MinorProblem = MinorProblem {
     check: Check::SecretUnused,
     state: SecretState::Unused,
     severity: Severity::Notice,
-    describe_one: |_, secret, _| format!("{} v{} is not used by any service", secret.name, secret.current),
+    describe_one: describe_unused_secret,
     command: "wardroom secret inspect",
     text_for_many: "are not used by any service",
     filter: "state=unused",
 };
+
+fn describe_unused_secret(view: &ClusterView, secret: &Secret, _now_ms: i64) -> String {
+    match secrets::describe_files_without_grant(view, secrets::files_without_grant(view, &secret.id)) {
+        Some(used) => format!("{} is no longer granted, but {used}", secret.name),
+        None => format!("{} v{} is not used by any service", secret.name, secret.current),
+    }
+}
 
 fn describe_stale_secret(view: &ClusterView, secret: &Secret, now_ms: i64) -> String {
     let max_age = time::short_duration(i64::try_from(secret.max_age_ms).unwrap_or(i64::MAX));

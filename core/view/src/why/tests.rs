@@ -131,6 +131,11 @@ fn a_missing_grant_comes_with_the_command_to_add_it() {
     assert_eq!((step, holds), (Step::Grant, StepResult::Failed));
     assert_eq!(text, "web was not granted db");
     assert_eq!(next, "wardroom service update --secret-add db web");
+    let (_, _, text, _) = broken(|view| {
+        spec(view).grants.clear();
+        file_record(view).task_name = "web.1".into();
+    });
+    assert_eq!(text, "db is no longer granted to web, but still used by web.1 on host, until an update is complete");
     let (step, _, text, _) = broken(|view| view.secrets.remove("s"));
     assert_eq!((step, text.as_str()), (Step::Grant, "secret s no longer exists"));
 }

@@ -1,13 +1,13 @@
 //! Plans the rotation and the revocation of a secret, and the pruning of its old versions.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
-use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::ids::{SecretId, ServiceId};
 use wardroom_state::model::secret::{Secret, Version, VersionState};
-use wardroom_state::model::service::{Grant, OnChange, Service, UpdateState};
+use wardroom_state::model::service::{Grant, OnChange, Service};
 use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::cluster::Managers;
@@ -15,6 +15,7 @@ use crate::control::plan::{
     Health, Plan, WorkersWithValue, counted, credentials, hostnames, live_tasks, nodes_of, outages,
     secret_fingerprint_inputs, services, swarms, unconfirmed_copies,
 };
+use crate::reconcile::rollout_queue::running_update;
 use crate::sources::{database_path, issuing_source_path};
 use crate::wire;
 use crate::wire::error::Failure;
@@ -45,6 +46,13 @@ pub(crate) fn rotation(
             receiving_nodes.extend(nodes_of(&live_tasks(state, service)));
             warn_about_unfinished_update(&mut plan, service);
         }
+    }
+    let lacks_grant = |service: &&Service| service.spec.grants.iter().all(|grant| grant.secret != secret.id);
+    for service in services_with_files(state, &secret.id).into_values().filter(lacks_grant) {
+        let name = &service.spec.name;
+        let text =
+            format!("service {name} has lost its grant, but keeps an earlier value until its update is complete");
+        plan.add_check(CheckLevel::Warn, text);
     }
     add_old_version_steps(&mut plan, state, secret, erase_old);
 
@@ -216,12 +224,16 @@ fn has_current_value(secret: &Secret, version: &Version) -> bool {
 /// Warns if the service is being updated, because the rotation then has to wait for that update, which may never
 /// finish. The caller might not know about the update, since the service can belong to another team.
 fn warn_about_unfinished_update(plan: &mut Plan, service: &Service) {
-    if let Some(status) = &service.update_status
-        && matches!(status.state, UpdateState::Updating | UpdateState::RollbackStarted)
-    {
+    if running_update(service).is_some() {
         let text = format!("the rotation waits until the update of service {} finishes", service.spec.name);
         plan.add_check(CheckLevel::Warn, text);
     }
+}
+
+/// The services with live tasks that have the secret. An unfinished update may have removed their grant.
+fn services_with_files<'a>(state: &'a State, secret: &SecretId) -> BTreeMap<&'a ServiceId, &'a Service> {
+    let tasks = state.tasks_with(secret).filter(|task| task.is_placed_and_live());
+    tasks.filter_map(|task| Some((&task.service, state.services().get(&task.service)?))).collect()
 }
 
 /// Blocks a rotation to the current value, and warns about a value of an earlier version.
@@ -246,7 +258,9 @@ pub(crate) fn revocation(
 ) -> Result<Plan, Failure> {
     let versions = versions_to_revoke(secret, version)?;
     let mut plan = Plan::new(state, health);
-    for service in state.services_with(&secret.id) {
+    let mut services = services_with_files(state, &secret.id);
+    services.extend(state.services_with(&secret.id).map(|service| (&service.id, service)));
+    for service in services.into_values() {
         add_service_revocation(&mut plan, state, service, secret, version, &versions);
     }
     let swarm_copies = swarms::synced_copies(state, &secret.id, version);

@@ -159,6 +159,17 @@ fn a_rotation_names_the_update_for_which_it_will_wait() {
 }
 
 #[test]
+fn a_service_that_has_lost_its_grant_counts_until_its_update_is_complete() {
+    let mut cluster = cluster();
+    cluster.update("api", |spec| spec.grants.clear());
+    cluster.update("api", |spec| spec.run.force += 1);
+    assert!(texts(&rotate(&cluster, None), CheckLevel::Warn).contains("service api has lost its grant, but keeps"));
+    assert!(steps(&revoke(&cluster, None)).contains(&(PlanAction::Cut, "service api")));
+    cluster.settle_in_time();
+    assert!(!steps(&revoke(&cluster, None)).contains(&(PlanAction::Cut, "service api")));
+}
+
+#[test]
 fn tasks_that_an_update_removes_do_not_keep_its_service_up() {
     let cluster = cluster();
     let service = cluster.state.find_service("web").unwrap();
