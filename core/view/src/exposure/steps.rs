@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::service_of;
-use wardroom_api::v1::{CredentialUseEnd, FileRecordState, Reading, Secret, TaskState};
+use wardroom_api::v1::{CredentialUseEnd, FileRecord, FileRecordState, Reading, Secret, TaskState};
 use wardroom_api::{ClusterView, VersionScope};
 
 use super::remains::{self, list_or_count};
@@ -265,11 +265,18 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
     if let Some(service) = services.first() {
         step.command = format!("wardroom service update --force {service}");
         step.services_to_restart = services.into_iter().collect();
+    } else if files.iter().any(|file| has_named_reader(view, file)) {
+        // The worker confirms such a restart by itself.
+        step.detail += "; restart that";
     } else if first.memory.is_some() && !leak.credentials.iter().any(credentials::still_works) {
         step.detail += "; restart that, and write it off only if this step stays unknown";
         step.command = format!("wardroom secret write-off {}@{}", secret.name, first.version);
     }
     step
+}
+
+fn has_named_reader(view: &ClusterView, file: &FileRecord) -> bool {
+    file.memory.as_ref().is_some_and(|copy| !copy.units.is_empty()) && !remains::is_unreachable(view, file)
 }
 
 /// The step about running programs if none is known to have the value. That proves nothing while they can still get it.
