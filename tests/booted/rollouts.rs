@@ -328,5 +328,8 @@ pub(crate) fn a_bad_value_fails_although_its_trial_is_disturbed([m1, w1, m2]: &[
     m2.wait_until("test -e /run/crashed && test $(($(date +%s) - $(stat -c %Y /run/crashed))) -gt 14");
     m2.host().plug_in();
     is_rolled_back();
+    assert!(!m1.ok("wardroom node update --label-add spare=yes m2 2>&1").contains("forks"));
+    m1.ok("wardroom service update --constraint-add node.labels.spare==yes forks");
+    assert!(m1.ok("wardroom node update --label-rm spare m2 2>&1").contains("forks is down while no other node runs"));
     m1.ok("wardroom service rm forks; wardroom secret rm forks");
 }

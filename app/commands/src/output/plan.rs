@@ -1,5 +1,7 @@
 //! Defines the plan of a change, which the command line prints and the console draws.
 
+use std::collections::BTreeSet;
+
 use serde_json::Value;
 use wardroom_api::v1::{self, CheckLevel, Kind, PlanAction, PlanCheck, PlanStep};
 use wardroom_report::{Exit, Report, sanitize};
@@ -34,6 +36,10 @@ pub struct Plan {
     pub files: FilesRead,
     /// A warning that the command itself adds to the plan, such as `a destroyed version cannot be restored`.
     pub caution: Option<String>,
+    /// Whether the outages in the leader's plan are printed even if the plan is not shown.
+    pub may_stop_services: bool,
+    /// Further warnings for that case.
+    pub warnings: BTreeSet<String>,
     /// The secrets that get a new value.
     pub rotated: Option<PlannedRotation>,
     pub revoked: Vec<PlannedRevocation>,
@@ -118,6 +124,8 @@ impl Plan {
             failure: None,
             files: FilesRead::default(),
             caution: None,
+            may_stop_services: false,
+            warnings: BTreeSet::new(),
             rotated: None,
             revoked: Vec::new(),
             remains: Vec::new(),

@@ -104,10 +104,15 @@ impl Session {
         M: Method<Answer: ChangeAnswer>,
     {
         if !self.needs_plan(ask)? {
-            // `--yes` skips the plan, but a rotation must not take a service down unannounced.
-            for secret_id in plan.rotated.iter().flat_map(|rotation| &rotation.secret_ids) {
-                self.rotation_outages(secret_id).await.iter().for_each(|outage| self.output.warn(outage));
+            // Even without a plan, no change may take a service down unannounced.
+            let mut warnings = plan.warnings;
+            if plan.may_stop_services {
+                warnings.extend(self.leader_plan(request, plan.kind, &plan.name).await.unwrap_or_default().outages());
             }
+            for secret_id in plan.rotated.iter().flat_map(|rotation| &rotation.secret_ids) {
+                warnings.extend(self.rotation_outages(secret_id).await);
+            }
+            warnings.iter().for_each(|warning| self.output.warn(warning));
             return Ok(true);
         }
         plan.effects = self.leader_plan(request, plan.kind, &plan.name).await?;

@@ -154,7 +154,9 @@ async fn send_update(
 ) -> Result<Option<v1::UpdateNodeResponse>, Report> {
     let reference = request.reference.clone();
     let ask = if request.role() == Role::Worker { ask_if_manager(&reference, session).await? } else { Ask::Never };
-    let plan = update_plan(&request).with_kind(Kind::Node);
+    let may_stop_services = request.availability() == v1::Availability::Drain
+        || !(request.label_add.is_empty() && request.label_rm.is_empty());
+    let plan = Plan { may_stop_services, ..update_plan(&request).with_kind(Kind::Node) };
     if !session.approve_request(ask, &mut request, plan).await? {
         return Ok(None);
     }
@@ -191,6 +193,7 @@ pub async fn remove(remove: &NodeRm, session: &mut Session) -> Result<(), Report
         let plan = Plan::new(format!("Remove {reference}"), "remove it", reference)
             .with_kind(Kind::Node)
             .caution("to rejoin the cluster, the machine will need a join token");
+        let plan = Plan { may_stop_services: remove.force, ..plan };
         if !session.approve_request(ask_if_manager(reference, session).await?, &mut request, plan).await? {
             return Ok(None);
         }

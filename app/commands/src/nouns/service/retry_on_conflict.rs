@@ -47,22 +47,13 @@ pub async fn update_with_retry(
         };
         let grants = grant_edits(&service, &spec);
         let plan = make_plan(&service, &grants).with_kind(Kind::Service);
-        let plan = Plan { grants, ..plan };
         let takes_over =
             spec.take_over_warning().is_some() && service.spec.as_ref().is_some_and(|old| old.run != spec.run);
         let warnings = service.spec.as_ref().map(|old| spec.update_warnings(old)).unwrap_or_default();
         let ask = Ask::on_terminal_if(takes_over || !warnings.is_empty());
-        if !session.needs_plan(ask)? {
-            let mut warnings = BTreeSet::from_iter(warnings);
-            // That an update replaces tasks is expected, but not that it restarts a program of the host.
-            if spec.reload_hook().is_some_and(v1::Reload::restarts) {
-                let plan = session.leader_plan(&message, Kind::Service, reference).await;
-                warnings.extend(plan.unwrap_or_default().outages());
-            }
-            for warning in &warnings {
-                session.output.warn(warning);
-            }
-        }
+        // That an update replaces tasks is expected, but not that it restarts a program of the host.
+        let may_stop_services = spec.reload_hook().is_some_and(v1::Reload::restarts);
+        let plan = Plan { grants, may_stop_services, warnings: BTreeSet::from_iter(warnings), ..plan };
         if !session.approve_request(ask, &mut message, plan).await? {
             return Ok(None);
         }

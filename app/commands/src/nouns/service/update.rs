@@ -169,6 +169,8 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
     let mut message = v1::RollbackServiceRequest { reference: before.id.clone(), ..Default::default() };
     let plan =
         Plan::new(format!("Roll {name} back to its previous settings"), "roll it back", name).with_kind(Kind::Service);
+    let hook = before.previous_spec.as_ref().and_then(v1::ServiceSpec::reload_hook);
+    let plan = Plan { may_stop_services: hook.is_some_and(v1::Reload::restarts), ..plan };
     if !session.approve_request(Ask::Never, &mut message, plan).await? {
         return Ok(());
     }

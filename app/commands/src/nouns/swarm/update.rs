@@ -68,21 +68,17 @@ pub struct SwarmUpdate {
 pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Report> {
     let mut request = update_request(update)?;
     let autolock_change = autolock_change(update, session).await?;
-    let plan = match autolock_change {
+    let mut plan = match autolock_change {
         Some(AutolockChange::On) => Plan::for_cluster("Turn autolock on", "turn autolock on"),
         Some(AutolockChange::Off) => Plan::for_cluster("Turn autolock off", "turn autolock off")
             .caution("a manager's disk can then be read without a key"),
         None => Plan::for_cluster("Change the cluster's settings", "change them"),
     };
-    let mut warnings = Vec::new();
     if update.old_cluster_gone {
-        warnings = session.leader_plan(&request, plan.kind, &plan.name).await?.checks;
-        warnings.retain(|check| check.level() == v1::CheckLevel::Warn);
+        let checks = session.leader_plan(&request, plan.kind, &plan.name).await?.checks.into_iter();
+        plan.warnings = checks.filter(|check| check.level() == v1::CheckLevel::Warn).map(|check| check.text).collect();
     }
-    let ask = Ask::on_terminal_if(autolock_change.is_some() || !warnings.is_empty());
-    if !session.needs_plan(ask)? {
-        warnings.iter().for_each(|warning| session.output.warn(&warning.text));
-    }
+    let ask = Ask::on_terminal_if(autolock_change.is_some() || !plan.warnings.is_empty());
     if !session.approve_request(ask, &mut request, plan).await? {
         return Ok(());
     }

@@ -82,6 +82,17 @@ fn draining_the_last_suitable_node_of_a_service_gives_a_warning() {
 }
 
 #[test]
+fn draining_the_only_node_that_runs_a_service_is_an_outage() {
+    let mut cluster = cluster();
+    let drain = NodeChange { availability: Some(Availability::Drain), ..NOTHING };
+    assert_eq!(update(&cluster, "w1", &drain).outages().count(), 0);
+    cluster.node_state("w2", NodeState::Down);
+    let outages: Vec<String> = update(&cluster, "w1", &drain).outages().collect();
+    let wanted = ["everywhere", "web"].map(|name| format!("{name} is down while no other node runs it"));
+    assert_eq!(Vec::from_iter(outages.iter().filter_map(|text| text.split(',').next())), wanted);
+}
+
+#[test]
 fn a_label_change_moves_tasks_whose_constraints_fail() {
     let mut cluster = cluster();
     let zone = |zone: &str| BTreeMap::from([("zone".to_owned(), zone.to_owned())]);

@@ -13,7 +13,7 @@ use wardroom_state::refusal::Refusal;
 use wardroom_view::order::natural_order;
 
 use crate::control::nodes::NodeChange;
-use crate::control::plan::{Health, Plan, counted, new_check, node_fingerprint_inputs};
+use crate::control::plan::{Health, Plan, counted, new_check, node_fingerprint_inputs, outages};
 use crate::membership::QuorumRisk;
 use crate::placement::is_node_eligible;
 
@@ -172,9 +172,10 @@ fn other_suitable_nodes<'a>(state: &'a State, node: &'a Node, service: &'a Servi
     })
 }
 
-/// Warns about each replicated service whose evicted tasks have no other node to move to.
+/// Warns about each service that runs nowhere else, or whose evicted tasks have no other node to move to.
 fn warn_about_stranded_services(plan: &mut Plan, state: &State, node: &Node, evictions: &[Eviction<'_>]) {
     for Eviction { service, .. } in evictions {
+        outages::warn_about_eviction(plan, state, service, node);
         if service.spec.mode != Mode::Global && other_suitable_nodes(state, node, service).next().is_none() {
             let name = &service.spec.name;
             let text =

@@ -4,8 +4,9 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_api::{MAY_FAIL, OUTAGE, ProgramHealth};
-use wardroom_state::model::service::{Mode, Service, ServiceSpec};
-use wardroom_state::model::task::TaskState;
+use wardroom_state::model::node::Node;
+use wardroom_state::model::service::{Executor, Mode, Service, ServiceSpec};
+use wardroom_state::model::task::{Task, TaskState};
 use wardroom_state::{Feature, State, newest_format};
 
 use crate::control::plan::services::{describe_in_place_pace, format_duration, service_subject};
@@ -69,14 +70,7 @@ pub(super) fn warn_about_outage(
     let nodes = state.nodes().values().filter(|node| is_node_eligible(state, node, spec));
     let nodes: BTreeSet<_> = nodes.map(|node| &node.id).collect();
     let restarts = plan.proto.steps[first_step..].iter().any(|step| step.action() == PlanAction::Restart);
-    let mut tasks = live_tasks(state, service);
-    tasks.retain(|task| {
-        task.status.state == TaskState::Running && ProgramHealth::parse(&task.status.health).may_serve()
-    });
-    // If a program is found on one machine, it is missing on the others, as after a stop of their container engine.
-    if tasks.iter().any(|task| has_running_program(state, task)) {
-        tasks.retain(|task| has_running_program(state, task) || is_on_trial(state, task));
-    }
+    let mut tasks = serving_tasks(state, service);
     // The tasks that the new spec does not want stop at once, and cannot cover for the others.
     tasks.retain(|task| match spec.mode {
         Mode::Global => task.node.as_ref().is_some_and(|node| nodes.contains(node)),
@@ -90,4 +84,35 @@ pub(super) fn warn_about_outage(
     if restarts && let Some(text) = spec.outage_warning(tasks.len()) {
         plan.add_check(CheckLevel::Warn, text);
     }
+}
+
+/// Warns if the service's programs run only on `node`, which its tasks have to leave.
+pub(super) fn warn_about_eviction(plan: &mut Plan, state: &State, service: &Service, node: &Node) {
+    let ServiceSpec { name, run, .. } = &service.spec;
+    let tasks = serving_tasks(state, service);
+    if run.executor.is_swarm() || tasks.is_empty() || tasks.iter().any(|task| task.node.as_ref() != Some(&node.id)) {
+        return;
+    }
+    let (spec, hostname) = (wire::spec_to_proto(state, &service.spec), &node.hostname);
+    let stops_units = spec.reload_hook().is_some_and(|hook| !hook.restarted_units().is_empty());
+    let text = if run.executor != Executor::Files || stops_units {
+        format!("{name}{OUTAGE}no other node runs it, because its tasks on {hostname} stop")
+    } else {
+        format!("{name}{MAY_FAIL}without its files on {hostname}, and no other node runs it yet")
+    };
+    plan.add_check(CheckLevel::Warn, text);
+}
+
+/// The tasks whose programs may be serving requests.
+fn serving_tasks<'a>(state: &'a State, service: &Service) -> Vec<&'a Task> {
+    let mut tasks = live_tasks(state, service);
+    tasks.retain(|task| !state.is_unreachable(task));
+    tasks.retain(|task| {
+        task.status.state == TaskState::Running && ProgramHealth::parse(&task.status.health).may_serve()
+    });
+    // If a program is found on one machine, it is missing on the others, as after a stop of their container engine.
+    if tasks.iter().any(|task| has_running_program(state, task)) {
+        tasks.retain(|task| has_running_program(state, task) || is_on_trial(state, task));
+    }
+    tasks
 }
