@@ -91,7 +91,7 @@ fn report_status_problems(status: &ManagerStatus, hostname: &str, display_name: 
 
     let Some(log) = &status.log else { return };
     if log.is_disk_low {
-        let name = Check::ManagerTrouble.finding_name(&format!("{hostname}/disk"));
+        let name = Check::ManagerTrouble.finding_name(format!("{hostname}/disk"));
         let what = format!("the disk of manager {display_name} has less than {} MiB free", FREE_BYTES_MIN >> 20);
         findings
             .add(Severity::Warning, name, what, About::Managers)

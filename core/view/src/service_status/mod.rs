@@ -282,7 +282,8 @@ fn update_failure(context: &ServiceContext<'_>, summary: &str, update: &UpdateSt
     };
     let mut failure = context.failure(format!("{summary}{cause}"), Advice::FixAndUpdate);
     if update.state() == UpdateState::Paused && context.service.previous_spec.is_some() {
-        failure.advice += &format!(", or undo the update with `wardroom service rollback {}`", context.spec.name);
+        let (advice, name) = (failure.advice, &context.spec.name);
+        failure.advice = format!("{advice}, or undo the update with `wardroom service rollback {name}`");
     }
     failure
 }
