@@ -299,8 +299,9 @@ pub(crate) fn a_bad_value_fails_although_its_trial_is_disturbed([m1, w1, m2]: &[
     // The server stays up, and replaces its worker. With the key `once`, the server itself crashes one time.
     let server = "key=$(cat $CREDENTIALS_DIRECTORY/key); echo $key $(hostname) >>/srv/shared/forks.log
         if [ $key = once ] && [ ! -e /run/crashed ]; then read go </run/crash; : >/run/crashed; exit 3; fi
-        while :; do (if [ $key = bad ]; then sleep 0.7; else sleep 9999; fi; :); done";
-    let unit = "[Service]\nRestart=always\nLoadCredential=key:/run/wardroom/files/forks/forks\nExecStart=sh /srv/forks";
+        while :; do (case $key in bad*) sleep 0.7;; *) sleep 9999;; esac; :); done";
+    let unit = "[Service]\nRestart=always\nLoadCredential=key:/run/wardroom/files/forks/forks\n\
+                ExecStart=sh -c 'sh /srv/forks; exit $$?'";
     for machine in [m2, w1] {
         machine.write("/srv/forks", server);
         machine.write("/etc/systemd/system/forks.service", unit);
@@ -311,14 +312,14 @@ pub(crate) fn a_bad_value_fails_although_its_trial_is_disturbed([m1, w1, m2]: &[
         m1.ok(&format!(": >forks.log; printf {value} | wardroom secret rotate forks - --yes --detach"));
         m1.wait_until(&format!("grep {value} forks.log"));
     };
-    let is_rolled_back = || {
+    let is_rolled_back_on = |machine: &Machine| {
         m1.wait_until("wardroom rotation inspect forks | grep -i 'phase.*rolled.back'");
-        assert_eq!(m1.ok("grep -v good forks.log | cut -d ' ' -f 2 | sort -u"), "m2");
+        assert_eq!(m1.ok("grep -v good forks.log | cut -d ' ' -f 2 | sort -u"), machine.name);
     };
 
     rotate("bad");
     m2.ok("systemctl stop wardroom; systemctl start wardroom");
-    is_rolled_back();
+    is_rolled_back_on(m2);
 
     m2.ok("mkfifo /run/crash");
     rotate("once");
@@ -327,7 +328,17 @@ pub(crate) fn a_bad_value_fails_although_its_trial_is_disturbed([m1, w1, m2]: &[
     // The worker would report a recovery ten seconds after the crash.
     m2.wait_until("test -e /run/crashed && test $(($(date +%s) - $(stat -c %Y /run/crashed))) -gt 14");
     m2.host().plug_in();
-    is_rolled_back();
+    is_rolled_back_on(m2);
+
+    // By now, the server on w1 is old. It replaces its worker, as after a number of requests.
+    let worker = "$(pgrep -P $(pgrep -P $(systemctl show -P MainPID forks)))";
+    w1.ok(&format!("kill {worker}"));
+    w1.wait_until(&format!("ps -o etimes= -p {worker} | grep -w '[4-9]'"));
+    m2.ok("systemctl stop forks");
+    rotate("bad-again");
+    is_rolled_back_on(w1);
+
+    m2.ok("systemctl start forks");
     assert!(!m1.ok("wardroom node update --label-add spare=yes m2 2>&1").contains("forks"));
     m1.ok("wardroom service update --constraint-add node.labels.spare==yes forks");
     assert!(m1.ok("wardroom node update --label-rm spare m2 2>&1").contains("forks is down while no other node runs"));

@@ -184,9 +184,13 @@ impl Children {
         self.all.is_empty()
     }
 
-    /// The id and the age of the oldest process that the server has forked while it started.
+    /// The id and the age of the oldest process that the server has forked. A reload or recycling replaces the first.
     pub(crate) fn oldest_worker(&self) -> Option<(u32, Duration)> {
-        oldest(self.all.iter().copied().filter(|child| child.started < self.start_ends_at && child.is_forked()))
+        match self.all[..] {
+            // The server may be the only child of a start script, or of a container's init.
+            [only] if !only.is_forked() => Self::of(only.pid)?.oldest_worker(),
+            _ => oldest(self.all.iter().copied().filter(|child| child.is_forked())),
+        }
     }
 
     /// The age of the oldest child that belongs to the server itself: it has started with it, or it is `reader`.

@@ -58,7 +58,7 @@ pub(super) struct Observation {
     pub(super) programs: BTreeMap<Program, Sample>,
     /// The id and the age of the oldest running process that has read a file.
     pub(super) oldest_reader: Option<(u32, Duration)>,
-    /// The same for the workers that each program has forked at its start.
+    /// The same for the workers that each program has forked.
     pub(super) oldest_workers: BTreeMap<Program, (u32, Duration)>,
     /// The programs that have child processes, with the age of the oldest one that is a part of the program.
     pub(super) parents: BTreeMap<Program, Option<Duration>>,
