@@ -115,8 +115,7 @@ fn the_result_of_a_prune_names_the_destroyed_version() {
     demo.line("secret create db --generate 8").ok();
     demo.line("secret rotate --yes db --generate 8").ok();
     let (mut terminal, _) = plan_shows(&demo, "secret prune --keep 0 db", &["Type db to confirm"]);
-    terminal.type_name("db");
-    terminal.press_until("\r", "db: v1 destroyed, v2 in use");
+    terminal.confirm_with_name("db", "db: v1 destroyed, v2 in use");
 }
 
 #[test]
@@ -201,8 +200,7 @@ fn none_of_several_changes_is_made_if_one_plan_has_got_another_object() {
     terminal.type_name("2 stacks");
     confirm_in_vain(&mut terminal, "\r", "shop_b");
     assert_eq!(demo.line("secret ls --quiet").ok().lines().count(), 3);
-    terminal.type_name("2 stacks");
-    terminal.press_until("\r", "removed stack");
+    terminal.confirm_with_name("2 stacks", "removed stack");
     assert_eq!(demo.line("secret ls --quiet").ok(), "");
 }
 
@@ -271,8 +269,7 @@ fn revoke_in_console(demo: &Demo, reference: &str) -> Terminal {
     let create = ["service", "create", "--name", "api", "--secret", "db", "--update-monitor", "10ms"];
     demo.feed(&[&create[..], &["--", "sh", "-c", script]].concat(), b"").ok();
     let (mut terminal, _) = plan_shows(demo, &format!("secret revoke {reference}"), &["Type db to confirm"]);
-    terminal.type_name("db");
-    terminal.press_until("\r", "is revoked");
+    terminal.confirm_with_name("db", "is revoked");
     terminal
 }
 

@@ -55,8 +55,7 @@ fn a_revocation_has_the_same_warnings_in_its_plan_and_in_its_result() {
     for warning in foreseen {
         says(&terminal, &format!("▲ {}", warning.replacen(": ", " ", 1)));
     }
-    terminal.type_name("two");
-    terminal.press_until("\r", "two is revoked");
+    terminal.confirm_with_name("two", "two is revoked");
     says(&terminal, &format!("▲ {}", revoked.out.trim().replacen("one", "two", 1)));
     // The page has a step for each warning.
     let (_, readers) = warnings[0].split_once(": ").unwrap();

@@ -124,6 +124,22 @@ impl Terminal {
         self.shows(&format!("to confirm  {name}"));
     }
 
+    /// Confirms a plan with its name, and waits for `text`. Presses enter again only after a refusal, because it would
+    /// otherwise act on the screen that follows the plan.
+    #[track_caller]
+    pub fn confirm_with_name(&mut self, name: &str, text: &str) {
+        self.type_name(name);
+        self.keys("\r");
+        let is_answer = |screen: &str| screen.contains(text) || screen.contains("then press the key again");
+        for _ in 0..20 {
+            if self.until(text, is_answer).contains(text) {
+                return;
+            }
+            self.press_and_await_output("\r");
+        }
+        self.shows(text);
+    }
+
     /// Presses `keys` repeatedly until the screen shows `text`, because a dialog ignores keys right after it opens.
     #[track_caller]
     pub fn press_until(&mut self, keys: &str, text: &str) {

@@ -78,8 +78,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.shows("1 of 1");
     terminal.keys("x");
     terminal.shows("cannot be undone");
-    terminal.type_name("pin");
-    terminal.press_until("\r", "pin: revoked and destroyed");
+    terminal.confirm_with_name("pin", "pin: revoked and destroyed");
     for path in &paths {
         assert!(!path.exists(), "{} is gone", path.display());
     }

@@ -137,8 +137,7 @@ fn the_console_shows_a_failed_step_until_it_is_done() {
     terminal.shows("3/3 managers");
     terminal.keys(":secret revoke db\r");
     terminal.until("the plan", |screen| screen.contains(" to confirm") && !screen.contains("preparing the plan"));
-    terminal.type_name("db");
-    terminal.press_until("\r", "db is revoked");
+    terminal.confirm_with_name("db", "db is revoked");
     terminal.shows("the password still works");
     terminal.shows("To do it yourself: ALTER ROLE");
     assert!(site.logs_in(&url));
