@@ -339,6 +339,7 @@ pub(crate) fn a_bad_value_fails_although_its_trial_is_disturbed([m1, w1, m2]: &[
     is_rolled_back_on(w1);
 
     m2.ok("systemctl start forks");
+    m1.wait_until("wardroom service ls | grep 'forks.*running'");
     assert!(!m1.ok("wardroom node update --label-add spare=yes m2 2>&1").contains("forks"));
     m1.ok("wardroom service update --constraint-add node.labels.spare==yes forks");
     assert!(m1.ok("wardroom node update --label-rm spare m2 2>&1").contains("forks is down while no other node runs"));

@@ -68,11 +68,11 @@ impl Observer {
             return None;
         }
         // The workers of a program that has just been restarted have had no time to show that they last.
-        let is_young = |program: &Program| {
+        let is_young = |program: &&Program| {
             let age = before.programs.get(program).and_then(|sample| process_age(sample.pid));
             change.count_before.is_some() && age.is_some_and(|age| age < 2 * change.monitor)
         };
-        let young: Vec<Group> = before.oldest_workers.keys().cloned().filter(is_young).map(Some).collect();
+        let young: Vec<Group> = before.oldest_workers.keys().filter(is_young).cloned().map(Some).collect();
         let mut trial = Trial::new(before, change.monitor, has_hook);
         trial.lasting_groups.extend(young);
         Some(trial)
