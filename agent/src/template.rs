@@ -113,7 +113,7 @@ impl TemplateContext {
         Ok(Arc::new(run))
     }
 
-    /// Runs a template with Docker's functions. The error may contain a secret value from `targets`.
+    /// Runs a template with Docker's functions and `envQuote`. The error may contain a secret value from `targets`.
     fn execute(&self, template: &[u8], targets: &Arc<Targets>, budget: &Budget) -> Result<Vec<u8>, TemplateError> {
         let env = Arc::clone(&self.env);
         let secrets = Arc::clone(targets);
@@ -121,6 +121,7 @@ impl TemplateContext {
         let functions = Template::new("")
             .missing_key(MissingKey::Error)
             .func("index", index)
+            .func("envQuote", env_quote)
             .func("env", move |args| {
                 let name = argument("env", args)?;
                 Ok(env.get(name).cloned().unwrap_or_default().to_value())
@@ -176,6 +177,17 @@ fn index(args: &[Value]) -> Result<Value, TemplateError> {
     };
     let element = keys.iter().try_fold(collection.clone(), |value, key| value.index(key))?;
     Ok(if matches!(element, Value::Nil) { "".to_value() } else { element })
+}
+
+/// Quotes a text for systemd's `EnvironmentFile=`. That knows no escapes such as the `\n` of `printf "%q"`.
+fn env_quote(args: &[Value]) -> Result<Value, TemplateError> {
+    let text = argument("envQuote", args)?;
+    if binary::is_binary(text) || text.contains('\0') {
+        return Err(TemplateError::Exec("a variable cannot hold a binary value; store it in base64".into()));
+    }
+    let escaped =
+        text.chars().flat_map(|character| "\"\\$`".contains(character).then_some('\\').into_iter().chain([character]));
+    Ok(format!("\"{}\"", String::from_iter(escaped)).to_value())
 }
 
 /// The task's secrets and configs that a template can insert, by their *target*, that is, their path in the task.
@@ -357,6 +369,12 @@ mod tests {
         let template = SecretBytes::new(b"\xe4={{ secret \"binary\" }}".to_vec());
         let expanded = context().expand("app.conf", &template, &others(), &Budget::default()).text.unwrap();
         assert_eq!(expanded.expose(), b"\xe4=\xff\xfe");
+    }
+
+    #[test]
+    fn a_variable_keeps_its_line_breaks_and_refuses_binary_values() {
+        assert_eq!(expand(r#"{{ envQuote "$a\n\\\"'" }}"#).as_deref(), Ok("\"\\$a\n\\\\\\\"'\""));
+        assert!(expand(r#"{{ secret "binary" | envQuote }}"#).is_err_and(|error| error.ends_with("in base64")));
     }
 
     #[test]

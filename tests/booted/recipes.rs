@@ -22,9 +22,10 @@ pub(crate) fn a_unit_gets_variables(m1: &Machine) {
     };
     assert_eq!(variable("API_KEY"), key);
 
-    m1.write("api.token", &format!("{SPECIAL}'single'\t\nOTHER=\\"));
+    let token = format!("{SPECIAL}'single'\t\nOTHER=\\");
+    m1.write("api.token", &token);
     m1.ok("wardroom secret rotate api_token api.token --yes");
-    assert_eq!(variable("API_TOKEN"), format!(r"{SPECIAL}'single'\t\nOTHER=\"));
+    assert_eq!(variable("API_TOKEN"), token);
 
     m1.ok("wardroom secret revoke api_token --yes");
     assert_eq!(m1.ok("systemctl show -P MainPID api"), "0");
