@@ -125,6 +125,7 @@ pub(crate) fn revoke(m1: &Machine, w1: &Machine, recipes: Manual) {
         recipes.follow(m1, &format!("wardroom secret revoke {secret}"));
         assert_eq!(m1.ok(&search(secret)), "", "{secret}");
     }
+    m1.wait_until("! docker ps | grep shop.web");
     save("session_key");
     assert_ne!(w1.ok(&search("session_key")), "");
     m1.ok("wardroom secret revoke session_key --yes");

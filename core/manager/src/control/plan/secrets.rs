@@ -347,6 +347,13 @@ fn add_service_revocation(
                 format!("unit {unit} stops on {machines}, with any dependent units, until it has the file again");
             plan.add_check(CheckLevel::Warn, text);
         }
+        if hook.restarted_units().is_empty() && hook.restarts() {
+            let text = format!(
+                "the reload command of {} runs without the file; a program that it starts may have no password",
+                service.spec.name
+            );
+            plan.add_check(CheckLevel::Warn, text);
+        }
     }
 
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
