@@ -13,10 +13,11 @@ use rustix::process::Pid;
 use tokio::io::unix::AsyncFd;
 use tokio::sync::watch;
 use wardroom_api::ProgramHealth;
-use wardroom_api::v1::{Reload, RunSpec};
+use wardroom_api::v1::RunSpec;
 
 use super::host_programs::{HostPrograms, StoppedUnits};
 use super::process::exit_handle;
+use super::reload::restarted_units;
 use super::reload_result::{Answer, RunClient};
 use super::{Executor, ExecutorError, Exit, FileChange, Job, LocalEngine, Running, WorkloadEvent, unit};
 use crate::files::FileAccess;
@@ -168,11 +169,6 @@ impl FilesTask {
         let path = self.path.take()?;
         if path.is_current() { path.successor() } else { None }
     }
-}
-
-/// The systemd units that the service restarts when its files change.
-fn restarted_units(run: &RunSpec) -> &[String] {
-    run.reload.as_ref().map(Reload::restarted_units).unwrap_or_default()
 }
 
 /// Tells the host's programs that the service's path now points to the task of `job`, because they may still be using

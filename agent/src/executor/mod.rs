@@ -112,6 +112,8 @@ pub struct FileChange {
     pub count_before: Option<usize>,
     pub count_after: usize,
     pub count_removed: usize,
+    /// How many more files the task would have without revocations, even those from before its start.
+    pub count_revoked: usize,
     /// Whether a file is taken away by a revocation, or because its lease has expired.
     pub is_revocation: bool,
     /// Whether the files have already changed, and a restart of the worker has cut their trial short.

@@ -15,7 +15,7 @@ use tokio::time::timeout;
 
 use wardroom_api::host_files::RELOAD_TIMEOUT_MS;
 use wardroom_api::v1::reload::How;
-use wardroom_api::v1::{PidfileSignal, ReloadCommand};
+use wardroom_api::v1::{PidfileSignal, Reload, ReloadCommand, RunSpec};
 
 use super::Job;
 use super::process::{SignalError, parse_signal, pid_of};
@@ -65,6 +65,11 @@ pub enum CommandError {
     /// Secret values in `stderr` are masked.
     #[error("{stderr} ({status})")]
     FailedWithOutput { status: ExitStatus, stderr: String },
+}
+
+/// The systemd units that the service restarts when its files change.
+pub(super) fn restarted_units(run: &RunSpec) -> &[String] {
+    run.reload.as_ref().map(Reload::restarted_units).unwrap_or_default()
 }
 
 /// Runs the reload hook `how` for the files of `job`.

@@ -289,6 +289,7 @@ impl<'a> Supervisor<'a> {
             count_before: must_change_files.then_some(before.len()),
             count_after: assignment.files.len(),
             count_removed: before.iter().filter(|file| !targets.contains(&file.target)).count(),
+            count_revoked: assignment.revoked_grants,
             is_revocation: is_revocation(assignment),
             resumes_trial: !must_change_files && self.is_on_trial(),
             resumes_hook: self.pending.hook_began_at,

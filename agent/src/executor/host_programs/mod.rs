@@ -29,9 +29,9 @@ use self::judge::{Group, Phase};
 use self::observe::{Observer, hook_units};
 use self::stopped_units::StopCause;
 pub(crate) use self::stopped_units::StoppedUnits;
-use self::unit_state::UnitState;
+use self::unit_state::{MonotonicTime, UnitState};
 use self::watch::Watch;
-use super::reload::{self, ReloadError};
+use super::reload::{self, ReloadError, restarted_units};
 use super::{FileChange, Job, unit};
 
 pub(super) struct HostPrograms {
@@ -109,6 +109,9 @@ impl HostPrograms {
                     let needed = needed.saturating_sub(if change.is_revocation { 0 } else { change.count_removed });
                     if after >= needed { StopCause::Change } else { StopCause::Revocation(needed) }
                 }
+                None if change.count_revoked > 0 && restarted_units(&job.run).contains(unit) => {
+                    StopCause::Revocation(after + change.count_revoked)
+                }
                 _ => continue,
             };
             stopped.set(job, unit, cause);
@@ -144,7 +147,7 @@ impl HostPrograms {
 
     /// Names a running job that the hook would interrupt.
     pub(super) async fn job_at_work(&self) -> Option<String> {
-        dependents::job_at_work(self.observer.job.run.reload.as_ref()?.restarted_units()).await
+        dependents::job_at_work(restarted_units(&self.observer.job.run)).await
     }
 
     async fn reload(&self, job: &Job) -> Result<(), ReloadError> {

@@ -8913,6 +8913,9 @@ pub struct TaskAssignment {
     /// with the files executor: a revoked file is being erased, and none replaces it
     #[prost(bool, tag = "16")]
     pub loses_revoked_file: bool,
+    /// with the files executor: how many grants the service has lost to revocations
+    #[prost(uint32, tag = "17")]
+    pub revoked_grants: u32,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SwarmValue {

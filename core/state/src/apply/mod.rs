@@ -44,6 +44,7 @@ mod node;
 mod operator;
 mod report;
 mod revoke;
+mod revoked_grants;
 mod rotation;
 mod run_spec_diff;
 mod runner;

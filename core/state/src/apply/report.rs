@@ -23,7 +23,7 @@ use wardroom_records::audit::ReceiptKind;
 use super::audit::{Outcome, shorten};
 use super::file_record::{add_insertion, is_needed, mark_erased, mark_undelivered_as_erased, order_erasure_of_task};
 use super::transaction::Transaction;
-use super::{suspect_machine, unconfirmed_copy, version};
+use super::{revoked_grants, suspect_machine, unconfirmed_copy, version};
 use crate::apply::memory_copy;
 use crate::command::{ReadReceipt, Receipt, TaskReport};
 use crate::encoding::Feature;
@@ -347,6 +347,7 @@ fn apply_task_status(transaction: &mut Transaction<'_>, node: &NodeId, report: &
         return;
     }
 
+    revoked_grants::note_status(transaction, &report.task, &status);
     transaction.edit(&report.task, |task| task.status = status);
     if report.state.is_final() {
         release_files_of_finished_task(transaction, &report.task);

@@ -21,7 +21,7 @@ use super::audit::counted;
 use super::secret::{credential, retire};
 use super::transaction::Transaction;
 use super::version::every_version;
-use super::{check_unchanged, file_record, manager_keys, rotation, unconfirmed_copy, version};
+use super::{check_unchanged, file_record, manager_keys, revoked_grants, rotation, unconfirmed_copy, version};
 use crate::model::file_record::FileRecordKey;
 use crate::model::ids::{SecretId, ServiceId, TaskId};
 use crate::model::keys::{DekOrderReason, version_list};
@@ -87,6 +87,7 @@ fn revoke_all(transaction: &mut Transaction<'_>, id: &SecretId) -> Result<(), Re
 
     rotation::abort_running(transaction, id, "the secret was revoked");
     for service in &services {
+        revoked_grants::note_revocation(transaction, service, id);
         transaction.edit(service, |service| {
             service.spec.grants.retain(|grant| grant.secret != *id);
             if let Some(previous) = &mut service.previous {

@@ -10,7 +10,7 @@ use wardroom_records::audit::{Event, ServiceChange};
 
 use super::audit::{Outcome, counted, shorten};
 use super::transaction::Transaction;
-use super::{check_unchanged, file_record, run_spec_diff};
+use super::{check_unchanged, file_record, revoked_grants, run_spec_diff};
 use crate::encoding::Feature;
 use crate::model::constraint::Constraint;
 use crate::model::ids::{ServiceId, TaskId};
@@ -65,6 +65,7 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &ServiceId) -> Resul
             transaction.remove_task(task);
         }
     }
+    revoked_grants::set(transaction, id, 0);
     transaction.remove(id);
     transaction.audit("service.remove", name, counted(tasks.len(), "task"));
     Ok(())
@@ -283,6 +284,7 @@ fn replace_spec(
     previous: Option<ServiceSpec>,
     status: Option<UpdateStatus>,
 ) {
+    revoked_grants::note_update(transaction, id, &spec);
     transaction.edit(id, |service| {
         let old_spec = std::mem::replace(&mut service.spec, spec);
         if old_spec.run != service.spec.run {

@@ -106,6 +106,8 @@ impl Feature {
     pub const HOST_HEALTH_CHECKS: Self = Self(9);
     /// The state records the machines that contact a restored cluster although it does not know them.
     pub const UNKNOWN_NODES: Self = Self(9);
+    /// The state counts the grants that revocations have taken from a files service.
+    pub const REVOKED_GRANTS: Self = Self(9);
 
     pub fn is_in(self, format: impl Into<u32>) -> bool {
         format.into() >= u32::from(self.0)

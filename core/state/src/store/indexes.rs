@@ -180,6 +180,7 @@ pub(crate) fn hash_all_entries(state: &State) -> SetHash {
     hash_all(&mut hash, SAME_VALUES, &state.secrets.same_values);
     hash_all(&mut hash, SYNCING, &state.services.syncing);
     hash_all(&mut hash, MEMORY_COPIES, &state.secrets.memory_copies);
+    hash_all(&mut hash, REVOKED_GRANTS, &state.services.revoked_grants);
     hash_all(&mut hash, RETIRE_AFTER, &state.secrets.retire_after);
     hash_all(&mut hash, ACCOUNT_NOTES, &state.secrets.account_notes);
     hash_all(&mut hash, DATABASE_CHECKS, &state.secrets.database_checks);
@@ -227,6 +228,7 @@ pub(crate) const REMOVED_WITH_CREDENTIALS: &str = "removed_with_credentials";
 pub(crate) const SYNCING: &str = "syncing";
 pub(crate) const ROTATE_HOURS: &str = "rotate_hours";
 pub(crate) const MEMORY_COPIES: &str = "memory_copies";
+pub(crate) const REVOKED_GRANTS: &str = "revoked_grants";
 pub(crate) const RETIRE_AFTER: &str = "retire_after";
 pub(crate) const ACCOUNT_NOTES: &str = "account_notes";
 pub(crate) const DATABASE_CHECKS: &str = "database_checks";

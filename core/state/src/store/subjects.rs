@@ -67,6 +67,8 @@ pub(crate) struct ServiceData {
     pub(crate) tasks: Objects<TaskId, Task>,
     /// The secrets that each task is still copying into its Docker Swarm; see [`super::State::syncing`].
     pub(crate) syncing: BTreeMap<TaskId, Syncing>,
+    /// See [`super::State::revoked_grants`]. A service without any has no entry.
+    pub(crate) revoked_grants: BTreeMap<ServiceId, usize>,
     /// Networks that users have created, by name.
     pub(crate) networks: BTreeMap<String, Network>,
 }

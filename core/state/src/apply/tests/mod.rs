@@ -21,6 +21,7 @@ mod report;
 mod restore;
 mod retention;
 mod retire;
+mod revoked_grants;
 mod root;
 mod rotation;
 mod rotation_steering;
