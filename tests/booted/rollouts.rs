@@ -254,6 +254,42 @@ pub(crate) fn enabled_units_return_with_the_daemon(m1: &Machine, w1: &Machine) {
     m1.ok("wardroom service rm named plain; wardroom secret rm back");
 }
 
+pub(crate) fn a_unit_that_starts_with_its_files_is_not_reloaded(m1: &Machine, w1: &Machine) {
+    // The program has no handler for the signal, like one that is still loading.
+    let unit = "[Unit]\nBindsTo=wardroom-files@early.service\nAfter=wardroom-files@early.service
+[Service]\nExecStart=sleep 9999\nExecReload=kill -HUP $MAINPID\n";
+    w1.write("/etc/systemd/system/early.service", unit);
+    w1.ok("systemctl start --no-block early");
+    m1.ok("wardroom secret create early --generate 16");
+    let create = "wardroom service create --executor files --constraint node.hostname==w1 --secret early \
+                  --update-monitor 2s --reload-unit early --name";
+    m1.ok(&format!("{create} early"));
+    w1.wait_until("systemctl is-active early");
+
+    // The first reload of another service ends it. That is no operator's stop, so the next value starts it again.
+    m1.ok("wardroom service update --reload-cmd true early");
+    m1.run(&format!("{create} late")).refused(1, &["unit early has exited"]);
+    m1.ok("wardroom secret rotate early --generate 16 --yes --detach");
+    w1.wait_until("systemctl is-active early");
+    w1.ok("systemctl stop early");
+    m1.ok("wardroom service rm early late");
+}
+
+pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: &Machine) {
+    for machine in [m1, w1] {
+        machine.write("/etc/systemd/system/moved.service", "[Service]\nExecStart=sleep 9999\n");
+    }
+    m1.ok("wardroom secret create moved --generate 16; wardroom secret create spare --generate 16");
+    m1.ok("wardroom service create --name moved --executor files --constraint node.hostname==m1 --secret moved \
+           --secret spare --restart-unit moved --update-monitor 1s");
+    m1.ok("wardroom secret revoke moved --yes");
+    m1.ok("wardroom service update --constraint-rm node.hostname==m1 --constraint-add node.hostname==w1 moved");
+    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive");
+    m1.ok("wardroom secret rotate moved --generate 16 --yes; wardroom service update --secret-add moved moved");
+    w1.ok("systemctl is-active moved");
+    m1.ok("wardroom service rm moved; wardroom secret rm moved spare");
+}
+
 pub(crate) fn a_socket_stops_and_returns_with_its_unit(m1: &Machine) {
     let unit = "[Service]\nRestart=always\nLoadCredential=key:/run/wardroom/files/sock/sock
 ExecStart=sh -c 'test ! -e /run/sock.broken && exec sleep 9999'\n";

@@ -78,6 +78,8 @@ impl Executor for FilesOnly {
             Some(process) => Lifetime::of_process(process)?,
             None => Lifetime::UntilStopped,
         };
+        // Units may start as soon as the path exists, so this comes first.
+        let programs = self.programs(job);
         let path =
             self.service_paths_for(job).map(|paths| paths.add(&job.service.name, &job.secrets_dir)).transpose()?;
         // The task may belong to a `wardroom run` process: a separate one, or this one if the worker is a runner. After
@@ -91,7 +93,6 @@ impl Executor for FilesOnly {
             let files = HeldFiles { dir: job.secrets_dir.clone(), reads: Arc::clone(&job.reads) };
             self.held_files.send_replace(Some(files));
         }
-        let programs = self.programs(job);
         if self.service_paths_for(job).is_some_and(|paths| paths.base_dir() == Path::new(unit::UNITS_FILES_DIR)) {
             programs.restore_bound_units().await;
         }
@@ -278,6 +279,7 @@ impl Running for FilesTask {
             let error = error.to_string();
             tracing::error!(task = %self.job.task, error, "a unit still runs with its copies of secrets");
         }
+        self.programs.expect_other_files();
         if let Some(successor_dir) = self.release_path() {
             notify_of_new_task(&self.programs, &Job { secrets_dir: successor_dir, ..self.job.clone() }).await;
         }

@@ -41,6 +41,8 @@ pub(super) struct HostPrograms {
     /// What the last trial has expected.
     lasting_groups: BTreeSet<Group>,
     hook_ended_at: Mutex<Instant>,
+    /// When the task got its first files, unless they have changed since. A unit that has started later has them.
+    unchanged_since: Option<MonotonicTime>,
     /// When the hook began that a restart of the worker has cut short.
     interrupted_hook: Mutex<Option<SystemTime>>,
     is_on_trial: bool,
@@ -58,6 +60,7 @@ impl HostPrograms {
             observer,
             lasting_groups: BTreeSet::new(),
             hook_ended_at: Instant::now().into(),
+            unchanged_since: Some(MonotonicTime::now()),
             interrupted_hook: None.into(),
             is_on_trial: false,
             has_failed_trial: false,
@@ -90,6 +93,11 @@ impl HostPrograms {
         }
     }
 
+    /// Call it before the service's path leads to the files of another task.
+    pub(super) fn expect_other_files(&mut self) {
+        self.unchanged_since = None;
+    }
+
     pub(super) async fn restore_bound_units(&self) {
         dependents::restore_bound_units(&self.observer.job, &self.observer.stopped).await;
     }
@@ -98,6 +106,7 @@ impl HostPrograms {
         *self.interrupted_hook.get_mut() = change.resumes_hook;
         let Observer { job, stopped, .. } = &self.observer;
         if change.count_before.is_some() {
+            self.unchanged_since = None;
             self.note_stopped_units().await;
         }
         let (before, after) = (change.count_before.unwrap_or(change.count_after), change.count_after);
@@ -174,11 +183,16 @@ impl HostPrograms {
                 to_restart.push(unit.clone());
             }
         }
+        let has_first_files = |state: &UnitState| self.unchanged_since.is_some_and(|time| state.started_at() > time);
         for unit in hook.reloaded_units() {
             let state = UnitState::of(unit).await;
             match state.as_ref().map(UnitState::phase) {
                 Some(Phase::Running) if state.as_ref().is_some_and(UnitState::is_recovering) => {
                     to_restart.push(unit.clone());
+                }
+                // At boot, systemd starts it as soon as the files are there. A signal would kill it while it starts.
+                Some(Phase::Running) if state.as_ref().is_some_and(has_first_files) => {
+                    stopped.set(job, unit, StopCause::Change);
                 }
                 Some(Phase::Running | Phase::Finished) | None => to_reload.push(unit.clone()),
                 // A unit that a bad value has crashed cannot be reloaded, and one that is bound to the files has
@@ -202,7 +216,7 @@ impl HostPrograms {
             }
         }
         to_restart.retain(|unit| !stopped.stays_stopped(job, unit));
-        for unit in &to_restart {
+        for unit in to_restart.iter().chain(&to_reload) {
             stopped.set(job, unit, StopCause::Change);
         }
         if !to_restart.is_empty() {

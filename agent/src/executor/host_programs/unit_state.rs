@@ -3,6 +3,7 @@
 use std::process::Stdio;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use rustix::time::{ClockId, clock_gettime};
 use tokio::time::timeout;
 
 use super::judge::{Phase, Sample};
@@ -17,6 +18,16 @@ async fn ask(program: &str, arguments: &[&str]) -> Option<String> {
     let output = host_command(program).args(arguments).stdout(Stdio::piped()).output();
     let output = timeout(Duration::from_secs(10), output).await.ok()?.ok()?;
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
+}
+
+/// The time since boot, by the clock that systemd uses.
+#[derive(Clone, Copy, PartialEq, PartialOrd)]
+pub(super) struct MonotonicTime(Duration);
+
+impl MonotonicTime {
+    pub(super) fn now() -> Self {
+        Self(clock_gettime(ClockId::Monotonic).try_into().unwrap_or(Duration::MAX))
+    }
 }
 
 /// The properties of a unit, as `systemctl show` prints them.
@@ -39,6 +50,11 @@ impl UnitState {
 
     fn number(&self, property: &str) -> u32 {
         self.get(property).parse().unwrap_or(0)
+    }
+
+    /// When systemd last began to start the unit.
+    pub(super) fn started_at(&self) -> MonotonicTime {
+        MonotonicTime(Duration::from_micros(self.get("InactiveExitTimestampMonotonic").parse().unwrap_or(0)))
     }
 
     pub(super) fn is_up(&self) -> bool {
