@@ -187,7 +187,7 @@ fn env_quote(args: &[Value]) -> Result<Value, TemplateError> {
     }
     let escaped =
         text.chars().flat_map(|character| "\"\\$`".contains(character).then_some('\\').into_iter().chain([character]));
-    Ok(format!("\"{}\"", String::from_iter(escaped)).to_value())
+    Ok(format!("\"{}\"", escaped.collect::<String>()).to_value())
 }
 
 /// The task's secrets and configs that a template can insert, by their *target*, that is, their path in the task.

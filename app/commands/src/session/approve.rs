@@ -112,7 +112,9 @@ impl Session {
             for secret_id in plan.rotated.iter().flat_map(|rotation| &rotation.secret_ids) {
                 warnings.extend(self.rotation_outages(secret_id).await);
             }
-            warnings.iter().for_each(|warning| self.output.warn(warning));
+            for warning in &warnings {
+                self.output.warn(warning);
+            }
             return Ok(true);
         }
         plan.effects = self.leader_plan(request, plan.kind, &plan.name).await?;

@@ -258,7 +258,7 @@ impl Reporter {
         publish_if_changed(&self.leadership, Leadership::default());
     }
 
-    /// Builds this manager's current status. If the disk is full, this also schedules the next check of the disk.
+    /// Builds this manager's current status.
     fn build_status(&self, raft_status: &RaftStatus, state: &ReporterState) -> v1::ManagerStatus {
         let Context { config, consensus, .. } = &self.context;
         // The digest is a hash of the cluster state, which shows whether the managers' copies agree.

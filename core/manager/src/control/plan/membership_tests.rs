@@ -89,7 +89,7 @@ fn draining_the_only_node_that_runs_a_service_is_an_outage() {
     cluster.node_state("w2", NodeState::Down);
     let outages: Vec<String> = update(&cluster, "w1", &drain).outages().collect();
     let wanted = ["everywhere", "web"].map(|name| format!("{name} is down while no other node runs it"));
-    assert_eq!(Vec::from_iter(outages.iter().filter_map(|text| text.split(',').next())), wanted);
+    assert_eq!(outages.iter().filter_map(|text| text.split(',').next()).collect::<Vec<_>>(), wanted);
 }
 
 #[test]
