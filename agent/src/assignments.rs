@@ -47,8 +47,8 @@ pub(crate) struct AssignedTask {
     pub(crate) monitor_ms: u64,
     /// Whether a revoked file is being erased, and none replaces it.
     pub(crate) loses_revoked_file: bool,
-    /// How many grants the service has lost to revocations, and not got back.
-    pub(crate) revoked_grants: usize,
+    /// The files that the service has lost to revocations, and not got back.
+    pub(crate) revoked_targets: Vec<String>,
 }
 
 /// The state that the managers want a task to reach.

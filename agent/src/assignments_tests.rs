@@ -36,7 +36,7 @@ fn task(id: &str, desired: Desired, versions: &[&str]) -> AssignedTask {
         swarm_values: Vec::new(),
         monitor_ms: 0,
         loses_revoked_file: false,
-        revoked_grants: 0,
+        revoked_targets: Vec::new(),
     }
 }
 

@@ -268,7 +268,7 @@ mod tests {
             swarm_values: Vec::new(),
             monitor_ms: 0,
             loses_revoked_file: false,
-            revoked_grants: 0,
+            revoked_targets: Vec::new(),
         };
         let node = Node { id: "n1".into(), hostname: "host-a".into() };
         TemplateContext::new(&task, &node)

@@ -226,7 +226,7 @@ impl Running for FilesTask {
         WorkloadEvent::Ended(Exit::with_code(0))
     }
 
-    async fn prepare_change(&mut self, change: FileChange) -> Option<ProgramHealth> {
+    async fn prepare_change(&mut self, change: &FileChange) -> Option<ProgramHealth> {
         if !matches!(self.lifetime, Lifetime::UntilStopped) || !self.is_current() {
             return None;
         }

@@ -15,7 +15,7 @@ pub mod shim;
 mod unit;
 pub mod user;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -106,16 +106,13 @@ pub enum WorkloadEvent {
 }
 
 /// A change of a task's files that is about to be made.
-#[derive(Clone, Copy)]
 pub struct FileChange {
-    /// How many files the task has now, or `None` if it has only just started.
-    pub count_before: Option<usize>,
-    pub count_after: usize,
-    pub count_removed: usize,
-    /// How many more files the task would have without revocations, even those from before its start.
-    pub count_revoked: usize,
-    /// Whether a file is taken away by a revocation, or because its lease has expired.
-    pub is_revocation: bool,
+    /// Whether the task has only just started, and so has its files already.
+    pub is_start: bool,
+    /// The task's files afterwards.
+    pub targets: BTreeSet<String>,
+    /// The files that a revocation or the end of a lease takes away. At the start, those that earlier tasks have lost.
+    pub revoked: BTreeSet<String>,
     /// Whether the files have already changed, and a restart of the worker has cut their trial short.
     pub resumes_trial: bool,
     /// When the reload hook began, if that restart has cut it short too.
@@ -218,7 +215,7 @@ pub trait Running: Send {
 
     /// Notes the state of the host programs that use the files, and returns their health for the time of the change.
     /// They are watched from the next [`Running::next_event`]. Returns `None` if the task has a program of its own.
-    async fn prepare_change(&mut self, _change: FileChange) -> Option<ProgramHealth> {
+    async fn prepare_change(&mut self, _change: &FileChange) -> Option<ProgramHealth> {
         None
     }
 

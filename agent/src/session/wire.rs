@@ -116,7 +116,7 @@ fn to_assigned_task(task: v1::TaskAssignment) -> AssignedTask {
         swarm_values: task.swarm_values,
         monitor_ms: task.monitor_ms,
         loses_revoked_file: task.loses_revoked_file,
-        revoked_grants: task.revoked_grants as usize,
+        revoked_targets: task.revoked_targets,
     }
 }
 

@@ -148,7 +148,7 @@ pub(super) fn wanted(desired: Desired, files: Vec<AssignedFile>) -> AssignedTask
         swarm_values: Vec::new(),
         monitor_ms: 0,
         loses_revoked_file: false,
-        revoked_grants: 0,
+        revoked_targets: Vec::new(),
     }
 }
 

@@ -210,7 +210,7 @@ impl Record {
             swarm_values: Vec::new(),
             monitor_ms: self.monitor_ms,
             loses_revoked_file: false,
-            revoked_grants: 0,
+            revoked_targets: Vec::new(),
         }
     }
 }

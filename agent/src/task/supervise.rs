@@ -283,19 +283,22 @@ impl<'a> Supervisor<'a> {
     }
 
     async fn prepare_change(&mut self, assignment: &AssignedTask, must_change_files: bool) {
-        let before = self.files.sets().published();
-        let targets: BTreeSet<&String> = assignment.files.iter().map(|file| &file.target).collect();
+        let targets: BTreeSet<String> = assignment.files.iter().map(|file| file.target.clone()).collect();
+        let mut revoked = BTreeSet::new();
+        if !must_change_files {
+            revoked.extend(assignment.revoked_targets.clone());
+        } else if is_revocation(assignment) {
+            revoked.extend(self.files.sets().published().iter().map(|file| file.target.clone()));
+        }
         let change = FileChange {
-            count_before: must_change_files.then_some(before.len()),
-            count_after: assignment.files.len(),
-            count_removed: before.iter().filter(|file| !targets.contains(&file.target)).count(),
-            count_revoked: assignment.revoked_grants,
-            is_revocation: is_revocation(assignment),
+            is_start: !must_change_files,
+            revoked: &revoked - &targets,
+            targets,
             resumes_trial: !must_change_files && self.is_on_trial(),
             resumes_hook: self.pending.hook_began_at,
             monitor: Duration::from_millis(assignment.monitor_ms),
         };
-        if let Some(health) = self.running.prepare_change(change).await {
+        if let Some(health) = self.running.prepare_change(&change).await {
             self.report.health = health.to_string();
         }
     }

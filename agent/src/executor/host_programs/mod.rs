@@ -86,7 +86,7 @@ impl HostPrograms {
                 (phase, Some(revocation @ StopCause::Revocation(_))) if phase != Some(Phase::Running) => revocation,
                 _ => StopCause::Change,
             };
-            stopped.set(job, unit, cause);
+            stopped.set(job, unit, cause.clone());
             if cause == StopCause::Change {
                 dependents::note_running(job, unit, stopped).await;
             }
@@ -102,27 +102,20 @@ impl HostPrograms {
         dependents::restore_bound_units(&self.observer.job, &self.observer.stopped).await;
     }
 
-    pub(super) async fn prepare_change(&mut self, change: FileChange) -> ProgramHealth {
+    pub(super) async fn prepare_change(&mut self, change: &FileChange) -> ProgramHealth {
         *self.interrupted_hook.get_mut() = change.resumes_hook;
         let Observer { job, stopped, .. } = &self.observer;
-        if change.count_before.is_some() {
+        if !change.is_start {
             self.unchanged_since = None;
             self.note_stopped_units().await;
         }
-        let (before, after) = (change.count_before.unwrap_or(change.count_after), change.count_after);
         for unit in hook_units(job) {
-            let cause = match stopped.get(job, unit) {
-                Some(StopCause::Change) if change.is_revocation && after < before => StopCause::Revocation(before),
-                Some(StopCause::Revocation(needed)) => {
-                    // A file that an operator has removed is no longer needed.
-                    let needed = needed.saturating_sub(if change.is_revocation { 0 } else { change.count_removed });
-                    if after >= needed { StopCause::Change } else { StopCause::Revocation(needed) }
-                }
-                None if change.count_revoked > 0 && restarted_units(&job.run).contains(unit) => {
-                    StopCause::Revocation(after + change.count_revoked)
-                }
+            let missing = match stopped.get(job, unit) {
+                Some(StopCause::Revocation(missing)) => &(&missing | &change.revoked) - &change.targets,
+                None | Some(StopCause::Change) if !change.revoked.is_empty() => change.revoked.clone(),
                 _ => continue,
             };
+            let cause = if missing.is_empty() { StopCause::Change } else { StopCause::Revocation(missing) };
             stopped.set(job, unit, cause);
         }
 
@@ -131,7 +124,7 @@ impl HostPrograms {
         let is_down = self.observer.lacks_process();
         let was_down = std::mem::replace(&mut self.lacked_process, is_down);
         let has_crashed = std::mem::take(&mut self.has_failed_trial) && !was_down;
-        self.observer.has_stopped_process = is_down && !has_crashed && change.count_before.is_some();
+        self.observer.has_stopped_process = is_down && !has_crashed && !change.is_start;
         let mut trial = self.observer.begin_trial(change).await;
         self.is_on_trial = trial.is_some();
         if let Some(trial) = &mut trial {
@@ -191,9 +184,10 @@ impl HostPrograms {
                     to_restart.push(unit.clone());
                 }
                 // At boot, systemd starts it as soon as the files are there. A signal would kill it while it starts.
-                Some(Phase::Running) if state.as_ref().is_some_and(has_first_files) => {
-                    stopped.set(job, unit, StopCause::Change);
-                }
+                Some(Phase::Running) if state.as_ref().is_some_and(has_first_files) => match stopped.get(job, unit) {
+                    Some(StopCause::Revocation(_)) => to_restart.push(unit.clone()),
+                    _ => stopped.set(job, unit, StopCause::Change),
+                },
                 Some(Phase::Running | Phase::Finished) | None => to_reload.push(unit.clone()),
                 // A unit that a bad value has crashed cannot be reloaded, and one that is bound to the files has
                 // stopped with the daemon.

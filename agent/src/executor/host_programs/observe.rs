@@ -54,8 +54,8 @@ impl Observer {
     }
 
     /// Returns `None` if the change has no program to harm. A revocation is never undone, and must not wait for this.
-    pub(super) async fn begin_trial(&self, change: FileChange) -> Option<Trial> {
-        if change.is_revocation && change.count_before > Some(change.count_after) {
+    pub(super) async fn begin_trial(&self, change: &FileChange) -> Option<Trial> {
+        if !change.is_start && !change.revoked.is_empty() {
             return None;
         }
         let mut before = self.observe(&Observation::default()).await.unwrap_or_default();
@@ -70,7 +70,7 @@ impl Observer {
         // The workers of a program that has just been restarted have had no time to show that they last.
         let is_young = |program: &&Program| {
             let age = before.programs.get(program).and_then(|sample| process_age(sample.pid));
-            change.count_before.is_some() && age.is_some_and(|age| age < 2 * change.monitor)
+            !change.is_start && age.is_some_and(|age| age < 2 * change.monitor)
         };
         let young: Vec<Group> = before.oldest_workers.keys().filter(is_young).cloned().map(Some).collect();
         let mut trial = Trial::new(before, change.monitor, has_hook);

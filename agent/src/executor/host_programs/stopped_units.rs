@@ -1,6 +1,6 @@
 //! Remembers why units are stopped, so that the worker starts only those that it has stopped itself.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -10,21 +10,21 @@ use wardroom_api::host_files::short_unit_name;
 
 use crate::executor::Job;
 
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) enum StopCause {
     /// The worker has stopped the unit for a change of its files, or the change may make it exit.
     Change,
     Operator,
     /// An operator has stopped the unit, and systemd does not start it at boot.
     Disabled,
-    /// The unit stays stopped until its task has this many files again.
-    Revocation(usize),
+    /// The unit stays stopped until its task has these files again.
+    Revocation(BTreeSet<String>),
     /// systemd stops it together with the unit that it depends on. Its name is kept as `UNIT/DEPENDENT`.
     Dependency,
 }
 
 impl StopCause {
-    fn outlives_worker(self) -> bool {
+    fn outlives_worker(&self) -> bool {
         matches!(self, Self::Disabled | Self::Revocation(_) | Self::Dependency)
     }
 }
@@ -43,7 +43,7 @@ impl StoppedUnits {
     }
 
     pub(super) fn get(&self, job: &Job, unit: &str) -> Option<StopCause> {
-        self.causes.lock().get(&key(job, unit)).copied()
+        self.causes.lock().get(&key(job, unit)).cloned()
     }
 
     pub(super) fn stays_stopped(&self, job: &Job, unit: &str) -> bool {
@@ -74,13 +74,13 @@ impl StoppedUnits {
 
     pub(super) fn set(&self, job: &Job, unit: &str, cause: impl Into<Option<StopCause>>) {
         let (new, mut causes) = (cause.into(), self.causes.lock());
-        let old = match new {
+        let old = match new.clone() {
             Some(cause) => causes.insert(key(job, unit), cause),
             None => causes.remove(&key(job, unit)),
         };
         if let Some(path) = &self.path
             && old != new
-            && old.into_iter().chain(new).any(StopCause::outlives_worker)
+            && old.iter().chain(&new).any(StopCause::outlives_worker)
         {
             let saved: BTreeMap<_, _> = causes.iter().filter(|(_, cause)| cause.outlives_worker()).collect();
             if let Err(error) = std::fs::write(path, serde_json::to_vec(&saved).unwrap_or_default()) {

@@ -8913,9 +8913,9 @@ pub struct TaskAssignment {
     /// with the files executor: a revoked file is being erased, and none replaces it
     #[prost(bool, tag = "16")]
     pub loses_revoked_file: bool,
-    /// with the files executor: how many grants the service has lost to revocations
-    #[prost(uint32, tag = "17")]
-    pub revoked_grants: u32,
+    /// with the files executor: the files that revocations have taken from the service
+    #[prost(string, repeated, tag = "17")]
+    pub revoked_targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SwarmValue {

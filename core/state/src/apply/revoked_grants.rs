@@ -1,5 +1,7 @@
-//! Counts the grants that revocations have taken from a files service, so that its units stay stopped on a machine that
-//! gets its task only later. The count ends with as many new grants, or when an operator runs a program without them.
+//! Remembers the files that revocations have taken from a files service, so that its units stay stopped on a machine
+//! that gets its task only later. That ends when the files are granted again, or an operator runs a program without them.
+
+use std::collections::BTreeSet;
 
 use wardroom_records::task::ProgramHealth;
 
@@ -12,9 +14,9 @@ use crate::store::State;
 use crate::store::indexes::REVOKED_GRANTS;
 
 impl State {
-    /// How many grants the service has lost to revocations, and not got back.
-    pub fn revoked_grants(&self, service: &ServiceId) -> usize {
-        self.services.revoked_grants.get(service).copied().unwrap_or(0)
+    /// The targets of the grants that the service has lost to revocations, and not got back.
+    pub fn revoked_grants(&self, service: &ServiceId) -> BTreeSet<String> {
+        self.services.revoked_grants.get(service).cloned().unwrap_or_default()
     }
 }
 
@@ -23,16 +25,17 @@ pub(super) fn note_revocation(transaction: &mut Transaction<'_>, id: &ServiceId,
     let state = &*transaction.state;
     let spec = &state.services()[id].spec;
     if spec.run.executor == Executor::Files && state.supports(Feature::REVOKED_GRANTS) {
-        let count = state.revoked_grants(id) + spec.grants.iter().filter(|grant| grant.secret == *secret).count();
-        set(transaction, id, count);
+        let mut targets = state.revoked_grants(id);
+        targets.extend(spec.grants.iter().filter(|grant| grant.secret == *secret).map(|grant| grant.target.clone()));
+        set(transaction, id, targets);
     }
 }
 
 /// Call it before the service gets the spec `new`.
 pub(super) fn note_update(transaction: &mut Transaction<'_>, id: &ServiceId, new: &ServiceSpec) {
-    let old = &transaction.state.services()[id].spec.grants;
-    let added = new.grants.iter().filter(|grant| old.iter().all(|old| old.target != grant.target)).count();
-    set(transaction, id, transaction.state.revoked_grants(id).saturating_sub(added));
+    let mut targets = transaction.state.revoked_grants(id);
+    targets.retain(|target| new.grants.iter().all(|grant| grant.target != *target));
+    set(transaction, id, targets);
 }
 
 /// Call it before the task gets the status `new`.
@@ -40,13 +43,17 @@ pub(super) fn note_status(transaction: &mut Transaction<'_>, id: &TaskId, new: &
     let task = &transaction.state.tasks()[id];
     let has_program = |status: &TaskStatus| ProgramHealth::parse(&status.health) == ProgramHealth::Running;
     if has_program(new) && !has_program(&task.status) && transaction.state.files_being_removed(task).next().is_none() {
-        set(transaction, &task.service.clone(), 0);
+        forget(transaction, &task.service.clone());
     }
 }
 
-pub(super) fn set(transaction: &mut Transaction<'_>, id: &ServiceId, count: usize) {
-    if transaction.state.revoked_grants(id) != count {
-        let entry = (count > 0).then_some(count);
+pub(super) fn forget(transaction: &mut Transaction<'_>, id: &ServiceId) {
+    set(transaction, id, BTreeSet::new());
+}
+
+fn set(transaction: &mut Transaction<'_>, id: &ServiceId, targets: BTreeSet<String>) {
+    if transaction.state.revoked_grants(id) != targets {
+        let entry = (!targets.is_empty()).then_some(targets);
         transaction.set_map_entry(REVOKED_GRANTS, |state| &mut state.services.revoked_grants, id, entry);
     }
 }

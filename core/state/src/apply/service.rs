@@ -65,7 +65,7 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &ServiceId) -> Resul
             transaction.remove_task(task);
         }
     }
-    revoked_grants::set(transaction, id, 0);
+    revoked_grants::forget(transaction, id);
     transaction.remove(id);
     transaction.audit("service.remove", name, counted(tasks.len(), "task"));
     Ok(())

@@ -68,7 +68,7 @@ pub(crate) struct ServiceData {
     /// The secrets that each task is still copying into its Docker Swarm; see [`super::State::syncing`].
     pub(crate) syncing: BTreeMap<TaskId, Syncing>,
     /// See [`super::State::revoked_grants`]. A service without any has no entry.
-    pub(crate) revoked_grants: BTreeMap<ServiceId, usize>,
+    pub(crate) revoked_grants: BTreeMap<ServiceId, BTreeSet<String>>,
     /// Networks that users have created, by name.
     pub(crate) networks: BTreeMap<String, Network>,
 }

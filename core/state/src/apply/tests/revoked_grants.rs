@@ -7,7 +7,7 @@ use crate::testing::{Script, create, receipt, receipts, revoke, service_id, spec
 
 fn count_after(script: &mut Script, command: Command) -> usize {
     script.play(command);
-    script.state.revoked_grants(&service_id("web"))
+    script.state.revoked_grants(&service_id("web")).len()
 }
 
 fn health(text: &str) -> Command {
@@ -19,15 +19,17 @@ fn health(text: &str) -> Command {
 }
 
 #[test]
-fn each_new_grant_replaces_a_revoked_one() {
+fn only_a_grant_of_the_same_file_replaces_a_revoked_one() {
     let mut script = Script::with_web(&["a", "b", "c", "d"]);
     assert_eq!(count_after(&mut script, revoke("a", None)), 0, "an earlier format has no count");
     let mut script = script.upgraded(9);
     script.play(revoke("b", None));
     assert_eq!(count_after(&mut script, revoke("c", None)), 2);
     script.play(create("e"));
-    assert_eq!(count_after(&mut script, update("web", spec("web", &["e"]))), 1);
-    assert_eq!(count_after(&mut script, update("web", spec("web", &["d", "e"]))), 0);
+    let mut new = spec("web", &["e"]);
+    assert_eq!(count_after(&mut script, update("web", new.clone())), 2);
+    new.grants[0].target.clone_from(&spec("web", &["b"]).grants[0].target);
+    assert_eq!(count_after(&mut script, update("web", new)), 1);
 }
 
 #[test]
