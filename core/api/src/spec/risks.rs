@@ -29,13 +29,23 @@ impl ServiceSpec {
         self.grants.iter().find(|grant| is_reachable && (grant.uid, grant.gid) != (0, 0))
     }
 
-    /// Warns of the host programs that an update from `old` to this spec stops for good, or locks out of their files.
+    /// Warns of the host programs that an update from `old` to this spec stops for good, or leaves without their files.
     pub fn update_warnings(&self, old: &Self) -> Vec<String> {
         let named = self.reload_hook().map(|hook| [hook.restarted_units(), hook.reloaded_units()].concat());
         let is_named = |unit: &str| named.iter().flatten().any(|other| short_unit_name(other) == short_unit_name(unit));
         let dropped = old.reload_hook().into_iter().flat_map(Reload::restarted_units).filter(|unit| !is_named(unit));
         let warn = |unit| format!("unit {unit}{OUTAGE}the hook leaves it out; to keep it, add --restart-unit {unit}");
-        dropped.map(warn).chain(self.lockout_warning(old)).collect()
+        dropped.map(warn).chain(self.lockout_warning(old)).chain(self.lost_file_warning(old)).collect()
+    }
+
+    fn lost_file_warning(&self, old: &Self) -> Option<String> {
+        self.reload_hook().filter(|hook| hook.restarts())?;
+        let is_lost = |target: &&str| self.grants.iter().all(|grant| grant.target != *target);
+        let lost: Vec<&str> = old.grants.iter().map(|grant| grant.target.as_str()).filter(is_lost).collect();
+        let (name, lost) = (&self.name, lost.join(", "));
+        (!lost.is_empty()).then(|| {
+            format!("the programs of {name} restart without {lost}; one that needs it may fail, or have no password")
+        })
     }
 
     fn lockout_warning(&self, old: &Self) -> Option<String> {
