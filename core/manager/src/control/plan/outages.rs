@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_api::{MAY_FAIL, OUTAGE, ProgramHealth};
+use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::Node;
 use wardroom_state::model::service::{Executor, Mode, Service, ServiceSpec};
 use wardroom_state::model::task::{Task, TaskState};
@@ -36,9 +37,7 @@ pub(super) fn add_hook_step(plan: &mut Plan, state: &State, service: &Service, s
         plan.add_check(CheckLevel::Warn, text);
     }
     let mut older_nodes = nodes_of(&tasks);
-    older_nodes.retain(|id| {
-        state.nodes().get(id).is_some_and(|node| !Feature::MONITORED_PROGRAMS.is_in(newest_format(&node.version)))
-    });
+    older_nodes.retain(|id| cannot_watch_programs(state, id));
     if !older_nodes.is_empty() {
         let hosts = abbreviate_list(&hostnames(state, &older_nodes));
         let text = format!("a crash of {name} on {hosts} goes unnoticed, and the next machine follows; upgrade first");
@@ -112,7 +111,12 @@ fn serving_tasks<'a>(state: &'a State, service: &Service) -> Vec<&'a Task> {
     });
     // If a program is found on one machine, it is missing on the others, as after a stop of their container engine.
     if tasks.iter().any(|task| has_running_program(state, task)) {
-        tasks.retain(|task| has_running_program(state, task) || is_on_trial(state, task));
+        let is_unknown = |task: &Task| task.node.as_ref().is_some_and(|id| cannot_watch_programs(state, id));
+        tasks.retain(|task| has_running_program(state, task) || is_on_trial(state, task) || is_unknown(task));
     }
     tasks
+}
+
+fn cannot_watch_programs(state: &State, id: &NodeId) -> bool {
+    state.nodes().get(id).is_some_and(|node| !Feature::MONITORED_PROGRAMS.is_in(newest_format(&node.version)))
 }
