@@ -126,6 +126,7 @@ pub(crate) fn revoke(m1: &Machine, w1: &Machine, recipes: Manual) {
         assert_eq!(m1.ok(&search(secret)), "", "{secret}");
     }
     m1.wait_until("! docker ps | grep shop.web");
+    m1.run("docker start shop_web_1").refused(1, &["session_key"]);
     save("session_key");
     assert_ne!(w1.ok(&search("session_key")), "");
     m1.ok("wardroom secret revoke session_key --yes");
