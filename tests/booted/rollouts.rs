@@ -285,9 +285,38 @@ pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: 
     m1.ok("wardroom secret revoke moved --yes");
     m1.ok("wardroom service update --constraint-rm node.hostname==m1 --constraint-add node.hostname==w1 moved");
     assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive");
-    m1.ok("wardroom secret rotate moved --generate 16 --yes; wardroom service update --secret-add moved moved");
+    m1.ok("wardroom service update --secret-add source=spare,target=other moved");
+    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "another file does not replace it");
+    let grant_again =
+        "wardroom secret rotate moved --generate 16 --yes; wardroom service update --secret-add moved moved";
+    m1.ok(grant_again);
     w1.ok("systemctl is-active moved");
+
+    // This time, the other machine has last seen the unit running.
+    m1.ok("wardroom service update --constraint-rm node.hostname==w1 --constraint-add node.hostname==m1 moved");
+    m1.ok("wardroom secret revoke moved --yes");
+    m1.ok("wardroom service update --constraint-rm node.hostname==m1 --constraint-add node.hostname==w1 moved");
+    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive");
+    m1.ok(grant_again);
+    assert!(m1.ok("wardroom service update --secret-rm moved moved 2>&1").contains("restart without moved"));
     m1.ok("wardroom service rm moved; wardroom secret rm moved spare");
+}
+
+pub(crate) fn a_reloaded_unit_does_not_return_without_its_revoked_file(m1: &Machine, w1: &Machine) {
+    let unit = "[Unit]\nBindsTo=wardroom-files@open.service\nAfter=wardroom-files@open.service
+[Service]\nExecStart=sh -c 'read key </run/wardroom/files/open/open; sleep 9999'
+ExecReload=test -e /run/wardroom/files/open/open\n[Install]\nWantedBy=multi-user.target\n";
+    w1.write("/etc/systemd/system/open.service", unit);
+    w1.ok("systemctl enable open");
+    m1.ok("wardroom secret create open --generate 16; wardroom service create --name open --executor files \
+           --constraint node.hostname==w1 --secret open --reload-unit open --update-monitor 1s");
+    assert!(m1.ok("wardroom secret revoke open --yes 2>&1").contains("stop the programs"));
+    w1.ok("systemctl is-active open; systemctl stop wardroom; systemctl start wardroom");
+    m1.wait_until("wardroom service ls | grep 'open.*stopped'");
+    assert_eq!(w1.ok("systemctl show -P ActiveState open"), "inactive");
+    m1.ok("wardroom secret rotate open --generate 16 --yes; wardroom service update --secret-add open open");
+    w1.ok("systemctl is-active open; systemctl disable --now open");
+    m1.ok("wardroom service rm open; wardroom secret rm open");
 }
 
 pub(crate) fn a_socket_stops_and_returns_with_its_unit(m1: &Machine) {

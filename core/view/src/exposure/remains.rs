@@ -32,9 +32,11 @@ pub fn after_revocation(
     if !task_ids.is_empty() {
         let services: BTreeSet<String> = files.iter().map(|file| service_of(&file.task_name).to_owned()).collect();
         let verb = if task_ids.len() == 1 { "has" } else { "have" };
+        let has_host_programs = files.iter().any(|file| !can_restart_readers(view, file));
+        let action = if has_host_programs { action_for_host_programs(version.number().is_some()) } else { "restart" };
         remainders.push(Remainder {
             what: format!("{} {verb} read it", format::count(task_ids.len(), "running program")),
-            advice: format!("restart {} afterwards", list_or_count(services, "service")),
+            advice: format!("{action} {} afterwards", list_or_count(services, "service")),
         });
     }
 
@@ -48,6 +50,11 @@ pub fn after_revocation(
         });
     }
     remainders
+}
+
+/// What to do with host programs that have a revoked value. Without another one, they would restart with no file.
+pub fn action_for_host_programs(has_other_value: bool) -> &'static str {
+    if has_other_value { "restart" } else { "stop" }
 }
 
 /// Joins the names with commas if the result is short, and otherwise counts them, such as `7 services`.

@@ -262,14 +262,15 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
     if is_leaked_value_current(secret, leak) || has_active_rotation(view, secret) {
         return step;
     }
+    let action = remains::action_for_host_programs(secret.current != 0);
     if let Some(service) = services.first() {
         step.command = format!("wardroom service update --force {service}");
         step.services_to_restart = services.into_iter().collect();
     } else if files.iter().any(|file| has_named_reader(view, file)) {
         // The worker confirms such a restart by itself.
-        step.detail += "; restart that";
+        step.detail = format!("{}; {action} that", step.detail);
     } else if first.memory.is_some() && !leak.credentials.iter().any(credentials::still_works) {
-        step.detail += "; restart that, and write it off only if this step stays unknown";
+        step.detail = format!("{}; {action} that, and write it off only if this step stays unknown", step.detail);
         step.command = format!("wardroom secret write-off {}@{}", secret.name, first.version);
     }
     step

@@ -347,9 +347,13 @@ fn add_service_revocation(
                 format!("unit {unit} stops on {machines}, with any dependent units, until it has the file again");
             plan.add_check(CheckLevel::Warn, text);
         }
-        if hook.restarted_units().is_empty() && hook.restarts() {
+        for unit in hook.reloaded_units() {
+            let text = format!("if unit {unit} cannot reload without the file, it stays down after its next stop");
+            plan.add_check(CheckLevel::Warn, text);
+        }
+        if hook.restarted_units().is_empty() {
             let text = format!(
-                "the reload command of {} runs without the file; a program that it starts may have no password",
+                "the reload hook of {} runs without the file; unless it checks that, a program may have no password",
                 service.spec.name
             );
             plan.add_check(CheckLevel::Warn, text);
