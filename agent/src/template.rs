@@ -182,8 +182,8 @@ fn index(args: &[Value]) -> Result<Value, TemplateError> {
 /// Quotes a text for systemd's `EnvironmentFile=`. That knows no escapes such as the `\n` of `printf "%q"`.
 fn env_quote(args: &[Value]) -> Result<Value, TemplateError> {
     let text = argument("envQuote", args)?;
-    if binary::is_binary(text) || text.contains('\0') {
-        return Err(TemplateError::Exec("a variable cannot hold a binary value; store it in base64".into()));
+    if text.contains('\0') {
+        return Err(TemplateError::Exec("a variable cannot hold a NUL byte; store it in base64".into()));
     }
     let escaped =
         text.chars().flat_map(|character| "\"\\$`".contains(character).then_some('\\').into_iter().chain([character]));
@@ -375,7 +375,8 @@ mod tests {
     #[test]
     fn a_variable_keeps_its_line_breaks_and_refuses_binary_values() {
         assert_eq!(expand(r#"{{ envQuote "$a\n\\\"'" }}"#).as_deref(), Ok("\"\\$a\n\\\\\\\"'\""));
-        assert!(expand(r#"{{ secret "binary" | envQuote }}"#).is_err_and(|error| error.ends_with("in base64")));
+        assert!(expand(r#"{{ secret "binary" | envQuote }}"#).is_err());
+        assert!(expand(r#"{{ envQuote "a\x00" }}"#).is_err_and(|error| error.contains("NUL byte")));
     }
 
     #[test]
