@@ -195,11 +195,12 @@ async fn add_containers(
 /// Whether the process has mounted `source` before that was replaced. A mount keeps the old file or directory.
 fn has_erased_mount(pid: u32, source: &Path) -> bool {
     let Ok(current) = source.canonicalize() else { return false };
-    let name = current.file_name().unwrap_or_default().to_string_lossy();
+    // At boot, Docker creates a directory in place of the service's link, which the worker then replaces.
+    let names = [source, &current].map(|path| path.file_name().unwrap_or_default().to_string_lossy());
     let mounts = std::fs::read_to_string(format!("/proc/{pid}/mountinfo")).unwrap_or_default();
     // The fourth field is the mounted path within its file system.
     let mut roots = mounts.lines().filter_map(|line| line.split(' ').nth(3)).filter(|root| *root != "/");
-    roots.clone().any(|root| root.ends_with(&format!("/{name}//deleted")))
+    roots.clone().any(|root| names.iter().any(|name| root.ends_with(&format!("/{name}//deleted"))))
         && !roots.any(|root| current.ends_with(root.trim_start_matches('/')))
 }
 
