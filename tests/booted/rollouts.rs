@@ -203,7 +203,15 @@ pub(crate) fn a_container_that_loses_its_mounted_file_fails_the_rotation(m1: &Ma
     m1.wait_until("wardroom service ls | grep 'lone.*failed'");
     m1.ok("wardroom service update --reload-cmd 'docker restart -t 0 lone' lone");
     m1.ok(&format!("{rotate}; docker exec lone sh -c 'test -s /key'"));
-    m1.ok("docker rm -f lone; wardroom service rm lone; wardroom secret rm lone");
+    m1.ok("docker rm -f lone; wardroom service rm lone");
+
+    // As at boot, the container is there before the files.
+    m1.ok("docker run -d --name early -v /run/wardroom/files/late:/s:ro shop sleep 9999");
+    m1.ok("wardroom service create -d --name late --executor files --constraint node.hostname==m1 --secret lone");
+    m1.wait_until("wardroom status --all | grep 'container early has an emptied mount'");
+    m1.ok("docker restart -t 0 early; docker exec early sh -c 'test -s /s/lone'");
+    m1.wait_until("wardroom service ls | grep 'late.*running'");
+    m1.ok("docker rm -f early; wardroom service rm late; wardroom secret rm lone");
 }
 
 pub(crate) fn a_new_file_does_not_lock_a_user_out(m1: &Machine) {
@@ -248,8 +256,16 @@ pub(crate) fn enabled_units_return_with_the_daemon(m1: &Machine, w1: &Machine) {
     m1.ok("wardroom secret create back --generate 16");
     m1.ok(&format!("{create} --name named --restart-unit named; {create} --name plain"));
     w1.ok("systemctl enable --now named behind plain; systemctl stop wardroom; ! systemctl is-active behind plain");
-    w1.ok("systemctl start wardroom");
-    w1.wait_until("for unit in named behind plain; do systemctl is-active $unit; done");
+    let all_return = || {
+        w1.ok("systemctl start wardroom");
+        w1.wait_until("for unit in named behind plain; do systemctl is-active $unit; done");
+    };
+    all_return();
+    // A socket or a timer asks for a unit in the same way.
+    w1.ok("systemctl stop wardroom; systemctl start --no-block named");
+    w1.wait_until("systemctl show -P ActiveState wardroom-files@named | grep activating");
+    assert_eq!(w1.ok("systemctl show -P ActiveState wardroom"), "inactive");
+    all_return();
     w1.ok("systemctl disable --now named behind plain");
     m1.ok("wardroom service rm named plain; wardroom secret rm back");
 }

@@ -6,7 +6,7 @@ use wardroom_api::host_files::short_unit_name;
 
 use super::observe::hook_units;
 use super::stopped_units::StoppedUnits;
-use super::unit_state::UnitState;
+use super::unit_state::{MonotonicTime, UnitState};
 use crate::executor::reload::ReloadError;
 use crate::executor::{Job, unit};
 
@@ -81,9 +81,10 @@ pub(super) async fn start(job: &Job, units: &[String], stopped: &StoppedUnits) {
 }
 
 /// A daemon that stops takes down `wardroom-files@` and all that depends on it. Brings back what a boot would start.
-pub(super) async fn restore_bound_units(job: &Job, stopped: &StoppedUnits) {
+pub(super) async fn restore_bound_units(job: &Job, stopped: &StoppedUnits, files_since: MonotonicTime) {
     let (files_unit, named) = (format!("wardroom-files@{}.service", job.service.name), hook_units(job));
-    let has_stopped = UnitState::of(&files_unit).await.is_some_and(|state| !state.is_up());
+    // A socket or a timer may have made it wait for the files, and so it may be active again already.
+    let has_stopped = UnitState::of(&files_unit).await.is_some_and(|state| !state.has_been_active_since(files_since));
     // A dependent would start the unit that is to stay stopped.
     if !has_stopped || named.iter().any(|unit| stopped.stays_stopped(job, unit)) {
         return;

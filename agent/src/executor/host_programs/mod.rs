@@ -99,7 +99,9 @@ impl HostPrograms {
     }
 
     pub(super) async fn restore_bound_units(&self) {
-        dependents::restore_bound_units(&self.observer.job, &self.observer.stopped).await;
+        if let Some(files_since) = self.unchanged_since {
+            dependents::restore_bound_units(&self.observer.job, &self.observer.stopped, files_since).await;
+        }
     }
 
     pub(super) async fn prepare_change(&mut self, change: &FileChange) -> ProgramHealth {
@@ -184,10 +186,14 @@ impl HostPrograms {
                     to_restart.push(unit.clone());
                 }
                 // At boot, systemd starts it as soon as the files are there. A signal would kill it while it starts.
-                Some(Phase::Running) if state.as_ref().is_some_and(has_first_files) => match stopped.get(job, unit) {
-                    Some(StopCause::Revocation(_)) => to_restart.push(unit.clone()),
-                    _ => stopped.set(job, unit, StopCause::Change),
-                },
+                Some(Phase::Running) if state.as_ref().is_some_and(has_first_files) => {
+                    if let Some(StopCause::Revocation(_)) = stopped.get(job, unit) {
+                        to_restart.push(unit.clone());
+                    } else {
+                        stopped.set(job, unit, StopCause::Change);
+                        dependents::start(job, std::slice::from_ref(unit), stopped).await;
+                    }
+                }
                 Some(Phase::Running | Phase::Finished) | None => to_reload.push(unit.clone()),
                 // A unit that a bad value has crashed cannot be reloaded, and one that is bound to the files has
                 // stopped with the daemon.

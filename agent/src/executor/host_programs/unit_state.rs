@@ -54,7 +54,15 @@ impl UnitState {
 
     /// When systemd last began to start the unit.
     pub(super) fn started_at(&self) -> MonotonicTime {
-        MonotonicTime(Duration::from_micros(self.get("InactiveExitTimestampMonotonic").parse().unwrap_or(0)))
+        self.time("InactiveExitTimestampMonotonic")
+    }
+
+    pub(super) fn has_been_active_since(&self, time: MonotonicTime) -> bool {
+        self.get("ActiveState") == "active" && self.time("ActiveEnterTimestampMonotonic") < time
+    }
+
+    fn time(&self, property: &str) -> MonotonicTime {
+        MonotonicTime(Duration::from_micros(self.get(property).parse().unwrap_or(0)))
     }
 
     pub(super) fn is_up(&self) -> bool {
