@@ -4,9 +4,9 @@ use wardroom_api::v1::schedule::Source;
 use wardroom_api::v1::{
     Executor, FileRecord, FileRecordState, Grant, Secret, SecretFile, Service, Task, TaskState, Version, VersionState,
 };
-use wardroom_api::{ClusterView, Grouped, service_of};
+use wardroom_api::{ClusterView, Grouped};
 
-use crate::{Backend, Capabilities, copies, evidence, format, grants, time};
+use crate::{Backend, Capabilities, evidence, format, grants, time};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SecretState {
@@ -223,25 +223,6 @@ pub fn file_records_of_node<'a>(
 /// The records of the files that a task has or once had.
 pub fn file_records_of_task<'a>(view: &'a ClusterView, task: &Task) -> impl Iterator<Item = &'a FileRecord> + use<'a> {
     with_key_prefix(&view.file_records, format!("{}/{}/", task.node_id, task.id))
-}
-
-/// The files of a secret that tasks keep although their service no longer grants it, until its update reaches them.
-pub fn files_without_grant<'a>(view: &'a ClusterView, secret_id: &'a str) -> impl Iterator<Item = &'a FileRecord> {
-    view.file_records_of_secret(secret_id).filter(move |file| {
-        let spec = view.service_named(service_of(&file.task_name)).and_then(|service| service.spec.as_ref());
-        is_verified_delivery(file)
-            && spec.is_some_and(|spec| spec.grants.iter().all(|grant| grant.secret_id != secret_id))
-    })
-}
-
-/// Says which tasks have these [`files_without_grant`], if any.
-pub fn describe_files_without_grant<'a>(
-    view: &ClusterView,
-    files: impl Iterator<Item = &'a FileRecord>,
-) -> Option<String> {
-    let tasks = copies::locations(view, files);
-    (!tasks.is_empty())
-        .then(|| format!("still used by {}, until an update is complete", copies::abbreviated_list(&tasks)))
 }
 
 /// One record for each secret value that is or was inserted into one of the task's template files.

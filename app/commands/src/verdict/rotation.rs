@@ -147,8 +147,8 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     if let Some(text) = delivery.unreachable_text() {
         verdict.note(NoteLevel::Warning, text);
     }
-    let kept = secrets::files_without_grant(view, secret_id).filter(|file| file.version != *to);
-    if let Some(used) = secrets::describe_files_without_grant(view, kept) {
+    let kept = copies::files_without_grant(view, secret_id).filter(|file| file.version != *to);
+    if let Some(used) = copies::describe_files_without_grant(view, kept) {
         verdict.note(NoteLevel::Warning, format!("an earlier version is no longer granted, but {used}"));
     }
     // On a Docker Swarm, a finished rotation has a message only if the old version could not be removed.

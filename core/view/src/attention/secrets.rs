@@ -7,7 +7,7 @@ use wardroom_api::v1::{FileRecord, Node, NodeState, Rotation, RotationPhase, Sec
 use wardroom_api::{ClusterView, VersionScope};
 
 use super::{About, Check, Findings, Severity};
-use crate::copies::{old_values, swarm};
+use crate::copies::{self, old_values, swarm};
 use crate::secret_index::SecretIndex;
 use crate::secrets::{self, SecretState};
 use crate::{credentials, format, members, rotations, sources, time};
@@ -54,7 +54,7 @@ const UNUSED: MinorProblem = MinorProblem {
 };
 
 fn describe_unused_secret(view: &ClusterView, secret: &Secret, _now_ms: i64) -> String {
-    match secrets::describe_files_without_grant(view, secrets::files_without_grant(view, &secret.id)) {
+    match copies::describe_files_without_grant(view, copies::files_without_grant(view, &secret.id)) {
         Some(used) => format!("{} is no longer granted, but {used}", secret.name),
         None => format!("{} v{} is not used by any service", secret.name, secret.current),
     }

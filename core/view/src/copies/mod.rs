@@ -48,10 +48,10 @@ pub mod swarm;
 use std::collections::BTreeSet;
 
 use wardroom_api::v1::{FileRecord, FileRecordState, Kind, Secret, SuspectMachine, Version};
-use wardroom_api::{ClusterView, VersionScope};
+use wardroom_api::{ClusterView, VersionScope, service_of};
 
 pub use self::erasure::ErasureStatus;
-use crate::{format, legacy, members};
+use crate::{format, legacy, members, secrets};
 
 /// The kinds of objects that a view must contain for this module to find every copy of a secret's value.
 pub const KINDS: &[Kind] =
@@ -249,6 +249,24 @@ pub fn location(view: &ClusterView, file_record: &FileRecord) -> String {
 pub fn locations<'a>(view: &ClusterView, file_records: impl IntoIterator<Item = &'a FileRecord>) -> Vec<String> {
     let unique: BTreeSet<String> = file_records.into_iter().map(|file_record| location(view, file_record)).collect();
     unique.into_iter().collect()
+}
+
+/// The files of a secret that tasks keep although their service no longer grants it, until its update reaches them.
+pub fn files_without_grant<'a>(view: &'a ClusterView, secret_id: &'a str) -> impl Iterator<Item = &'a FileRecord> {
+    view.file_records_of_secret(secret_id).filter(move |file| {
+        let spec = view.service_named(service_of(&file.task_name)).and_then(|service| service.spec.as_ref());
+        secrets::is_verified_delivery(file)
+            && spec.is_some_and(|spec| spec.grants.iter().all(|grant| grant.secret_id != secret_id))
+    })
+}
+
+/// Says which tasks have these [`files_without_grant`], if any.
+pub fn describe_files_without_grant<'a>(
+    view: &ClusterView,
+    files: impl Iterator<Item = &'a FileRecord>,
+) -> Option<String> {
+    let tasks = locations(view, files);
+    (!tasks.is_empty()).then(|| format!("still used by {}, until an update is complete", abbreviated_list(&tasks)))
 }
 
 /// Joins the first five items with commas and counts the remaining ones: `a, b, c, d, e, and 3 more`.

@@ -4,7 +4,7 @@ use wardroom_api::v1::{self, RotationPhase, TaskState, VersionState};
 use wardroom_api::{CONFIG, ClusterView, service_of};
 
 use super::{CheckedGrant, Link, Step, StepResult, Why, swarm, task};
-use crate::{Backend, Capabilities, grants, members, secrets};
+use crate::{Backend, Capabilities, copies, grants, members};
 
 /// Checks each of the service's grants of the secret, and the tasks that should get its file. If `task_id` is given,
 /// only that task is checked.
@@ -81,8 +81,8 @@ fn not_granted_link(view: &ClusterView, service: &str, secret: &v1::Secret) -> L
         _ => name.clone(),
     };
     let command = grant_command(&grant, service);
-    let kept = secrets::files_without_grant(view, &secret.id).filter(|file| service_of(&file.task_name) == service);
-    let text = match secrets::describe_files_without_grant(view, kept) {
+    let kept = copies::files_without_grant(view, &secret.id).filter(|file| service_of(&file.task_name) == service);
+    let text = match copies::describe_files_without_grant(view, kept) {
         Some(used) => format!("{name} is no longer granted to {service}, but {used}"),
         None => format!("{service} was not granted {name}"),
     };
