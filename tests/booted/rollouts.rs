@@ -296,8 +296,8 @@ pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: 
         machine.write("/etc/systemd/system/moved.service", "[Service]\nExecStart=sleep 9999\n");
     }
     m1.ok("wardroom secret create moved --generate 16; wardroom secret create spare --generate 16");
-    m1.ok("wardroom service create --name moved --executor files --constraint node.hostname==m1 --secret moved \
-           --secret spare --restart-unit moved --update-monitor 1s");
+    m1.ok("wardroom service create --name moved --executor files --constraint node.hostname==m1 --secret spare \
+           --secret source=moved,uid=33,mode=0400 --restart-unit moved --update-monitor 1s");
     m1.ok("wardroom secret revoke moved --yes");
     m1.ok("wardroom service update --constraint-rm node.hostname==m1 --constraint-add node.hostname==w1 moved");
     assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive");
@@ -306,6 +306,10 @@ pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: 
     let grant_again =
         "wardroom secret rotate moved --generate 16 --yes; wardroom service update --secret-add moved moved";
     m1.ok(grant_again);
+    w1.ok("systemctl is-active moved; test $(stat -L -c %u:%a /run/wardroom/files/moved/moved) = 33:400");
+    assert!(m1.ok("wardroom service rollback moved 2>&1").contains("restart without moved"));
+    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "the previous spec has lost the file");
+    m1.ok("wardroom service rollback moved");
     w1.ok("systemctl is-active moved");
 
     // This time, the other machine has last seen the unit running.

@@ -284,11 +284,11 @@ impl<'a> Supervisor<'a> {
 
     async fn prepare_change(&mut self, assignment: &AssignedTask, must_change_files: bool) {
         let targets: BTreeSet<String> = assignment.files.iter().map(|file| file.target.clone()).collect();
-        let mut revoked = BTreeSet::new();
-        if !must_change_files {
-            revoked.extend(assignment.revoked_targets.clone());
-        } else if is_revocation(assignment) {
-            revoked.extend(self.files.sets().published().iter().map(|file| file.target.clone()));
+        let mut revoked = BTreeSet::from_iter(assignment.revoked_targets.clone());
+        if must_change_files {
+            // A rollback can take away a file that had replaced a revoked one.
+            let before = self.files.sets().published().iter().map(|file| file.target.clone());
+            revoked = before.filter(|target| is_revocation(assignment) || revoked.contains(target)).collect();
         }
         let change = FileChange {
             is_start: !must_change_files,

@@ -1491,6 +1491,9 @@ pub struct Service {
     /// the caller's team does not own it, so commands, variables and messages are left out
     #[prost(bool, tag = "9")]
     pub hidden: bool,
+    /// those that revocations have removed, with only their target, owner and mode
+    #[prost(message, repeated, tag = "10")]
+    pub revoked_grants: ::prost::alloc::vec::Vec<Grant>,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Task {

@@ -44,7 +44,7 @@ impl ServiceSpec {
         let lost: Vec<&str> = old.grants.iter().map(|grant| grant.target.as_str()).filter(is_lost).collect();
         let (name, lost) = (&self.name, lost.join(", "));
         (!lost.is_empty()).then(|| {
-            format!("the programs of {name} restart without {lost}; one that needs it may fail, or have no password")
+            format!("the programs of {name} restart without {lost}; one that needs it may be down, or have no password")
         })
     }
 

@@ -2,7 +2,7 @@
 
 use wardroom_api::v1;
 use wardroom_state::State;
-use wardroom_state::model::service::{Grant, Mode, Service, ServiceSpec};
+use wardroom_state::model::service::{Grant, Mode, RevokedGrant, Service, ServiceSpec};
 use wardroom_state::model::task::{SecretFile, Task};
 
 use super::enums::{SameNames, on_change_to_proto};
@@ -16,8 +16,13 @@ pub(crate) fn service_to_proto(state: &State, service: &Service) -> v1::Object {
         spec: Some(spec_to_proto(state, &service.spec)),
         previous_spec: service.previous.as_ref().map(|previous| spec_to_proto(state, previous)),
         update_status: service.update_status.as_ref().map(run_spec::update_status_to_proto),
+        revoked_grants: state.revoked_grants(&service.id).map(revoked_grant_to_proto).collect(),
     })
     .into()
+}
+
+fn revoked_grant_to_proto((target, &RevokedGrant { uid, gid, mode, .. }): (&String, &RevokedGrant)) -> v1::Grant {
+    v1::Grant { target: target.clone(), uid, gid, mode, ..v1::Grant::default() }
 }
 
 pub(crate) fn spec_to_proto(state: &State, spec: &ServiceSpec) -> v1::ServiceSpec {

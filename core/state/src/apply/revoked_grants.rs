@@ -1,41 +1,52 @@
-//! Remembers the files that revocations have taken from a files service, so that its units stay stopped on a machine
-//! that gets its task only later. That ends when the files are granted again, or an operator runs a program without them.
+//! Remembers the files that revocations have taken from a service. A new grant gets their owner and mode, and until
+//! then the service's units stay stopped, also after a rollback, or on a machine that gets the task only later.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use wardroom_records::task::ProgramHealth;
 
 use super::transaction::Transaction;
 use crate::encoding::Feature;
 use crate::model::ids::{SecretId, ServiceId, TaskId};
-use crate::model::service::{Executor, ServiceSpec};
+use crate::model::service::{RevokedGrant, RevokedGrants, ServiceSpec};
 use crate::model::task::TaskStatus;
 use crate::store::State;
 use crate::store::indexes::REVOKED_GRANTS;
 
 impl State {
-    /// The targets of the grants that the service has lost to revocations, and not got back.
-    pub fn revoked_grants(&self, service: &ServiceId) -> BTreeSet<String> {
-        self.services.revoked_grants.get(service).cloned().unwrap_or_default()
+    /// The grants that the service has lost to revocations and not got back, with their targets.
+    pub fn revoked_grants(&self, service: &ServiceId) -> impl Iterator<Item = (&String, &RevokedGrant)> + use<'_> {
+        self.services.revoked_grants.get(service).into_iter().flat_map(|grants| &grants.current)
     }
 }
 
 /// Call it before the service loses its grants of `secret`.
 pub(super) fn note_revocation(transaction: &mut Transaction<'_>, id: &ServiceId, secret: &SecretId) {
-    let state = &*transaction.state;
-    let spec = &state.services()[id].spec;
-    if spec.run.executor == Executor::Files && state.supports(Feature::REVOKED_GRANTS) {
-        let mut targets = state.revoked_grants(id);
-        targets.extend(spec.grants.iter().filter(|grant| grant.secret == *secret).map(|grant| grant.target.clone()));
-        set(transaction, id, targets);
+    if !transaction.state.supports(Feature::REVOKED_GRANTS) {
+        return;
     }
+    let lost_by = |spec: &ServiceSpec| -> BTreeMap<String, RevokedGrant> {
+        let grants = spec.grants.iter().filter(|grant| grant.secret == *secret);
+        grants.map(|grant| (grant.target.clone(), RevokedGrant::from(grant))).collect()
+    };
+    let service = &transaction.state.services()[id];
+    let (current, previous) = (lost_by(&service.spec), service.previous.as_ref().map(lost_by));
+    edit(transaction, id, |grants| {
+        grants.current.extend(current);
+        grants.previous.extend(previous.into_iter().flatten());
+    });
 }
 
-/// Call it before the service gets the spec `new`.
+/// Call it when an update replaces the service's spec with `new`.
 pub(super) fn note_update(transaction: &mut Transaction<'_>, id: &ServiceId, new: &ServiceSpec) {
-    let mut targets = transaction.state.revoked_grants(id);
-    targets.retain(|target| new.grants.iter().all(|grant| grant.target != *target));
-    set(transaction, id, targets);
+    edit(transaction, id, |grants| {
+        grants.previous.clone_from(&grants.current);
+        grants.current.retain(|target, _| new.grants.iter().all(|grant| grant.target != *target));
+    });
+}
+
+pub(super) fn note_rollback(transaction: &mut Transaction<'_>, id: &ServiceId) {
+    edit(transaction, id, |grants| std::mem::swap(&mut grants.current, &mut grants.previous));
 }
 
 /// Call it before the task gets the status `new`.
@@ -43,17 +54,25 @@ pub(super) fn note_status(transaction: &mut Transaction<'_>, id: &TaskId, new: &
     let task = &transaction.state.tasks()[id];
     let has_program = |status: &TaskStatus| ProgramHealth::parse(&status.health) == ProgramHealth::Running;
     if has_program(new) && !has_program(&task.status) && transaction.state.files_being_removed(task).next().is_none() {
-        forget(transaction, &task.service.clone());
+        let task = task.clone();
+        edit(transaction, &task.service, |grants| {
+            for (target, grant) in &mut grants.current {
+                grant.is_needed &= task.files.iter().any(|file| file.target == *target);
+            }
+        });
     }
 }
 
 pub(super) fn forget(transaction: &mut Transaction<'_>, id: &ServiceId) {
-    set(transaction, id, BTreeSet::new());
+    edit(transaction, id, |grants| *grants = RevokedGrants::default());
 }
 
-fn set(transaction: &mut Transaction<'_>, id: &ServiceId, targets: BTreeSet<String>) {
-    if transaction.state.revoked_grants(id) != targets {
-        let entry = (!targets.is_empty()).then_some(targets);
+fn edit(transaction: &mut Transaction<'_>, id: &ServiceId, change: impl FnOnce(&mut RevokedGrants)) {
+    let old = transaction.state.services.revoked_grants.get(id).cloned().unwrap_or_default();
+    let mut new = old.clone();
+    change(&mut new);
+    if new != old {
+        let entry = (new != RevokedGrants::default()).then_some(new);
         transaction.set_map_entry(REVOKED_GRANTS, |state| &mut state.services.revoked_grants, id, entry);
     }
 }

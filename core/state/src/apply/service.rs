@@ -267,6 +267,9 @@ fn start_update(transaction: &mut Transaction<'_>, id: &ServiceId, spec: Service
     };
 
     let name = spec.name.clone();
+    if !is_same_spec {
+        revoked_grants::note_update(transaction, id, &spec);
+    }
     replace_spec(transaction, id, spec, previous, status);
     transaction.audit_event(&Event::ServiceUpdated { service: &name, changes });
 }
@@ -284,7 +287,6 @@ fn replace_spec(
     previous: Option<ServiceSpec>,
     status: Option<UpdateStatus>,
 ) {
-    revoked_grants::note_update(transaction, id, &spec);
     transaction.edit(id, |service| {
         let old_spec = std::mem::replace(&mut service.spec, spec);
         if old_spec.run != service.spec.run {
@@ -376,6 +378,7 @@ pub(super) fn roll_back(
     let changes = describe_changes(transaction, &old_spec, &new_spec);
     let detail = if changes.is_empty() { "nothing changes".to_owned() } else { ServiceChange::join(&changes) };
     let status = new_status(transaction, UpdateState::RollbackStarted, "manually requested rollback");
+    revoked_grants::note_rollback(transaction, id);
     replace_spec(transaction, id, new_spec, Some(old_spec), Some(status));
     transaction.audit("service.rollback", name, detail);
     Ok(())
@@ -404,6 +407,7 @@ pub(super) fn advance(
     if is_new_state && to == UpdateState::RollbackStarted {
         let spec = transaction.state.rollback_spec(service)?.clone();
         let status = new_status(transaction, to, &message);
+        revoked_grants::note_rollback(transaction, id);
         // As in Docker, the spec of the failed update is not kept, so there is nothing left to roll back to.
         replace_spec(transaction, id, spec, None, Some(status));
     } else {

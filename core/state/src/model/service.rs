@@ -361,6 +361,29 @@ pub struct Grant {
     pub on_change: OnChange,
 }
 
+/// What remains of a grant whose secret was revoked.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RevokedGrant {
+    pub uid: u32,
+    pub gid: u32,
+    pub mode: u32,
+    /// Until an operator runs a program without the file.
+    pub is_needed: bool,
+}
+
+impl From<&Grant> for RevokedGrant {
+    fn from(&Grant { uid, gid, mode, .. }: &Grant) -> Self {
+        Self { uid, gid, mode, is_needed: true }
+    }
+}
+
+/// The revoked grants of a service's spec and of its previous spec, by target.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct RevokedGrants {
+    pub(crate) current: BTreeMap<String, RevokedGrant>,
+    pub(crate) previous: BTreeMap<String, RevokedGrant>,
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum OnChange {
     /// Replaces the file's content atomically. Nothing restarts.

@@ -14,7 +14,7 @@ use crate::model::operator::Operator;
 use crate::model::rotation::Rotation;
 use crate::model::runner::Runner;
 use crate::model::secret::{RetireHook, Secret, SharedValue, ValueExpiry};
-use crate::model::service::Service;
+use crate::model::service::{RevokedGrants, Service};
 use crate::model::task::Task;
 use crate::model::team::Teams;
 use crate::model::unconfirmed_copy::{SuspectMachine, Syncing, UnconfirmedCopy};
@@ -68,7 +68,7 @@ pub(crate) struct ServiceData {
     /// The secrets that each task is still copying into its Docker Swarm; see [`super::State::syncing`].
     pub(crate) syncing: BTreeMap<TaskId, Syncing>,
     /// See [`super::State::revoked_grants`]. A service without any has no entry.
-    pub(crate) revoked_grants: BTreeMap<ServiceId, BTreeSet<String>>,
+    pub(crate) revoked_grants: BTreeMap<ServiceId, RevokedGrants>,
     /// Networks that users have created, by name.
     pub(crate) networks: BTreeMap<String, Network>,
 }

@@ -22,19 +22,19 @@ use crate::session::Session;
 /// client is probably changing it continuously, and we give up.
 const ATTEMPTS: usize = 10;
 
-/// Updates a service to the spec that `edit_spec` derives from its current one, and starts over if another client
-/// changed the service meanwhile. `make_plan` gets the service and the secrets that it gains or loses. Returns `None`
-/// if the update was only planned.
+/// Updates a service to the spec that `edit_spec` derives from its current one and its revoked grants, and starts over
+/// if another client changed the service meanwhile. `make_plan` gets the service and the secrets that it gains or
+/// loses. Returns `None` if the update was only planned.
 pub async fn update_with_retry(
     session: &Session,
     reference: &str,
     make_plan: impl Fn(&v1::Service, &[GrantEdit]) -> Plan,
     credentials: Option<v1::Confidential>,
-    edit_spec: impl Fn(&v1::ServiceSpec) -> Result<v1::ServiceSpec, Report>,
+    edit_spec: impl Fn(&v1::ServiceSpec, &[v1::Grant]) -> Result<v1::ServiceSpec, Report>,
 ) -> Result<Option<ServiceChange>, Report> {
     let mut service = session.service(reference).await?;
     for _ in 0..ATTEMPTS {
-        let spec = edit_spec(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default()))?;
+        let spec = edit_spec(service.spec.as_ref().unwrap_or(&v1::ServiceSpec::default()), &service.revoked_grants)?;
         session.note_id_prefixes_in_grants(&spec.grants).await;
         let mut message = v1::UpdateServiceRequest {
             reference: service.id.clone(),

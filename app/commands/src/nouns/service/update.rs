@@ -100,8 +100,8 @@ pub async fn update(update: &ServiceUpdate, session: &mut Session) -> Result<(),
     // `edit_spec` runs again whenever another client's update forces a retry. We only want to print the notes from its
     // last run, so each run replaces them.
     let notes = RefCell::new(Vec::new());
-    let edit_spec = |spec: &v1::ServiceSpec| {
-        let changed = update_spec::apply_update(update, spec, &removed_secrets)?;
+    let edit_spec = |spec: &v1::ServiceSpec, revoked: &[v1::Grant]| {
+        let changed = update_spec::apply_update(update, spec, &removed_secrets, revoked)?;
         notes.replace(changed.notes);
         let mut spec = changed.spec;
         if let Some(image) = &new_image {
@@ -170,7 +170,9 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
     let plan =
         Plan::new(format!("Roll {name} back to its previous settings"), "roll it back", name).with_kind(Kind::Service);
     let hook = before.previous_spec.as_ref().and_then(v1::ServiceSpec::reload_hook);
-    let plan = Plan { may_stop_services: hook.is_some_and(v1::Reload::restarts), ..plan };
+    let specs = before.previous_spec.iter().zip(&before.spec);
+    let warnings = specs.flat_map(|(previous, current)| previous.update_warnings(current)).collect();
+    let plan = Plan { may_stop_services: hook.is_some_and(v1::Reload::restarts), warnings, ..plan };
     if !session.approve_request(Ask::Never, &mut message, plan).await? {
         return Ok(());
     }
@@ -234,7 +236,7 @@ async fn set_replicas(reference: &str, replicas: u32, session: &Session) -> Resu
         reference,
         |service, _| scale_plan(service, replicas),
         None,
-        |spec| with_replicas(spec, replicas),
+        |spec, _| with_replicas(spec, replicas),
     )
     .await
 }

@@ -7,7 +7,7 @@ use crate::testing::{Script, create, receipt, receipts, revoke, service_id, spec
 
 fn count_after(script: &mut Script, command: Command) -> usize {
     script.play(command);
-    script.state.revoked_grants(&service_id("web")).len()
+    script.state.revoked_grants(&service_id("web")).filter(|(_, grant)| grant.is_needed).count()
 }
 
 fn health(text: &str) -> Command {
@@ -39,5 +39,15 @@ fn a_program_that_is_started_without_the_file_ends_the_count() {
     assert_eq!(count_after(&mut script, health("healthy")), 1, "its worker has not heard of the revocation");
     script.play(health("stopped"));
     assert_eq!(count_after(&mut script, receipts("n1", vec![receipt("t1", "a", 1, FileRecordState::Erased)])), 1);
+    assert_eq!(count_after(&mut script, health("healthy")), 0);
+}
+
+#[test]
+fn a_rollback_returns_to_the_files_that_its_spec_has_lost() {
+    let roll_back = || Command::RollbackService { id: service_id("web"), expected: None };
+    let mut script = Script::with_web(&["a", "b"]).upgraded(9);
+    script.play(update("web", spec("web", &["b"])));
+    assert_eq!(count_after(&mut script, revoke("a", None)), 0);
+    assert_eq!(count_after(&mut script, roll_back()), 1);
     assert_eq!(count_after(&mut script, health("healthy")), 0);
 }

@@ -19,7 +19,7 @@ pub fn build_spec(create: &ServiceCreate) -> Result<v1::ServiceSpec, Report> {
         None => random_name()?,
     };
     let mut spec = v1::ServiceSpec { name, run: Some(run), replicas: 1, ..v1::ServiceSpec::default() };
-    parse_options::apply(&create.settings.given, &mut spec)?;
+    parse_options::apply(&create.settings.given, &[], &mut spec)?;
     Ok(spec)
 }
 

@@ -232,7 +232,11 @@ pub fn variable_name(variable: &str) -> &str {
 
 /// Applies the command line options to the spec. If an option such as `--env-rm` names something that the spec doesn't
 /// have, that isn't an error, but the returned list gets a note about it.
-pub fn apply(options: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec<String>, Report> {
+pub fn apply(
+    options: &[GivenSetting],
+    revoked: &[v1::Grant],
+    spec: &mut v1::ServiceSpec,
+) -> Result<Vec<String>, Report> {
     let mut notes = Vec::new();
     let is_container = spec.executor() == Executor::Container;
     for GivenSetting { key, edit, values } in options {
@@ -252,7 +256,7 @@ pub fn apply(options: &[GivenSetting], spec: &mut v1::ServiceSpec) -> Result<Vec
         }
         for value in values {
             if *edit != Edit::Remove {
-                apply_setting_value(setting, *edit, value, spec)?;
+                apply_setting_value(setting, *edit, value, revoked, spec)?;
             } else if let Err(existing_names) = remove_named(&setting.form, value, spec) {
                 notes.push(missing_element_note(&noun(setting), value, existing_names.iter().map(String::as_str)));
             }
@@ -276,7 +280,13 @@ fn configures_health_check(key: &str) -> bool {
 }
 
 /// Parses one value of an option, and stores it in the spec. If the setting is a list, the value is added to it.
-fn apply_setting_value(setting: &Setting, edit: Edit, value: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
+fn apply_setting_value(
+    setting: &Setting,
+    edit: Edit,
+    value: &str,
+    revoked: &[v1::Grant],
+    spec: &mut v1::ServiceSpec,
+) -> Result<(), Report> {
     match &setting.form {
         Form::Environment(environment_of) => {
             let environment = environment_of(spec);
@@ -286,7 +296,7 @@ fn apply_setting_value(setting: &Setting, edit: Edit, value: &str, spec: &mut v1
             *environment = deduplicate_variables(std::mem::take(environment));
             Ok(())
         }
-        Form::Part(part) => add_part(*part, edit, value, spec),
+        Form::Part(part) => add_part(*part, edit, value, revoked, spec),
         form => set_value(form, value, spec).map_err(|error| {
             let option = edit.name(setting.option);
             Report::usage(format!("invalid --{option}: {error}"))
@@ -296,11 +306,17 @@ fn apply_setting_value(setting: &Setting, edit: Edit, value: &str, spec: &mut v1
 
 /// Parses a secret, config, network, mount or port from `text`, and adds it to the spec. With [`Edit::Add`], a mount or
 /// port replaces an existing one with the same target.
-fn add_part(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
+fn add_part(
+    part: Part,
+    edit: Edit,
+    text: &str,
+    revoked: &[v1::Grant],
+    spec: &mut v1::ServiceSpec,
+) -> Result<(), Report> {
     let replaces_existing = edit != Edit::SetOrAppend;
     let run = spec.run.get_or_insert_default();
     match part {
-        Part::Secrets | Part::Configs => add_grant(part, edit, text, spec)?,
+        Part::Secrets | Part::Configs => add_grant(part, edit, text, revoked, spec)?,
         Part::Networks => join_network(run, parse_network(text)?),
         Part::Mounts => {
             let mount = parse_mount(text)?;
@@ -323,7 +339,13 @@ fn add_part(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> R
 
 /// Parses a `--secret` or `--config` value, and gives the service that secret or config. Fails if the service already
 /// has another one under the same file name.
-fn add_grant(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> Result<(), Report> {
+fn add_grant(
+    part: Part,
+    edit: Edit,
+    text: &str,
+    revoked: &[v1::Grant],
+    spec: &mut v1::ServiceSpec,
+) -> Result<(), Report> {
     let base_option = if part == Part::Configs { "--config" } else { "--secret" };
     let option = edit.name(base_option);
     // The hints from `grant::parse` use `--secret` in their examples. Change that to the option that the user typed.
@@ -335,9 +357,10 @@ fn add_grant(part: Part, edit: Edit, text: &str, spec: &mut v1::ServiceSpec) -> 
         grant.target = grant::config_target(&grant.target, spec.executor() == Executor::Container);
         grant.secret_name.insert_str(0, CONFIG_PREFIX);
     }
-    // The default mode would lock the host's program out of all files of the service.
     let sets = |key: &str| text.to_ascii_lowercase().split(',').any(|field| field.starts_with(key));
-    if let Some(other) = spec.file_of_host_user().filter(|_| edit == Edit::Add && !sets("mode=")) {
+    // A revoked file returns as it was. Otherwise, the default mode would lock the host's program out of all files.
+    let former = revoked.iter().find(|former| former.target == grant.target);
+    if let Some(other) = former.or(spec.file_of_host_user()).filter(|_| edit == Edit::Add && !sets("mode=")) {
         grant.mode = other.mode;
         if !sets("uid=") && !sets("gid=") {
             (grant.uid, grant.gid) = (other.uid, other.gid);

@@ -16,11 +16,13 @@ pub struct UpdatedSpec {
 }
 
 /// Applies the options of `service update` to a copy of the spec `before`. The caller has looked up the secrets named
-/// by `--secret-rm`, and passes them in `removed`, in the same order as the options.
+/// by `--secret-rm`, and passes them in `removed`, in the same order as the options. `revoked` are the
+/// service's revoked grants.
 pub fn apply_update(
     update: &ServiceUpdate,
     before: &v1::ServiceSpec,
     removed: &[v1::Secret],
+    revoked: &[v1::Grant],
 ) -> Result<UpdatedSpec, Report> {
     let changes = &update.changes;
     let mut spec = before.clone();
@@ -43,7 +45,7 @@ pub fn apply_update(
     // `force` is a counter. Raising it changes the spec, which makes the managers replace the tasks.
     run.force = run.force.saturating_add(update.force.into());
     let mut notes = changes.settings.notes.clone();
-    notes.extend(parse_options::apply(&changes.settings.given, &mut spec)?);
+    notes.extend(parse_options::apply(&changes.settings.given, revoked, &mut spec)?);
     set_take_over(changes.take_over, before, &mut spec);
     Ok(UpdatedSpec { spec, notes })
 }

@@ -51,13 +51,13 @@ fn update(changes: SpecChanges) -> ServiceUpdate {
 }
 
 fn after(changes: SpecChanges) -> Result<v1::ServiceSpec, Report> {
-    apply_update(&update(changes), &web(Executor::Container), &[]).map(|changed| changed.spec)
+    apply_update(&update(changes), &web(Executor::Container), &[], &[]).map(|changed| changed.spec)
 }
 
 #[test]
 fn one_command_can_replace_a_secret_by_another() {
     let changes = options("--secret-rm db_v1 --secret-add source=db_v2,target=db");
-    let after = apply_update(&update(changes), &web(Executor::Process), &[secret("s1", "db_v1")]);
+    let after = apply_update(&update(changes), &web(Executor::Process), &[secret("s1", "db_v1")], &[]);
     let spec = after.unwrap().spec;
     assert_eq!(spec.grants.len(), 1);
     assert_eq!((spec.grants[0].secret_name.as_str(), spec.grants[0].target.as_str()), ("db_v2", "db"));
@@ -67,11 +67,12 @@ fn one_command_can_replace_a_secret_by_another() {
 fn secrets_are_removed_by_name_or_id_and_unknown_ones_are_named() {
     let rm = |reference: &str| {
         let changes = options(&format!("--secret-rm {reference}"));
-        apply_update(&update(changes), &web(Executor::Process), &[secret("s1", "db_v1")])
+        apply_update(&update(changes), &web(Executor::Process), &[secret("s1", "db_v1")], &[])
     };
     assert!(rm("s1").unwrap().spec.grants.is_empty());
     let report =
-        apply_update(&update(options("--secret-rm api")), &web(Executor::Process), &[secret("s9", "api")]).unwrap_err();
+        apply_update(&update(options("--secret-rm api")), &web(Executor::Process), &[secret("s9", "api")], &[])
+            .unwrap_err();
     assert_eq!(report.message, "secret api is not granted to service web");
     // The name of a version removes only grants that are pinned to that version.
     let report = rm("db_v1_v2").unwrap_err();
@@ -82,7 +83,7 @@ fn secrets_are_removed_by_name_or_id_and_unknown_ones_are_named() {
 fn a_secret_can_have_the_target_of_a_removed_config() {
     let mut before = web(Executor::Process);
     before.grants.push(grant("c1", "config/app", "app", 0));
-    let after = |line: &str| apply_update(&update(options(line)), &before, &[]).unwrap().spec;
+    let after = |line: &str| apply_update(&update(options(line)), &before, &[], &[]).unwrap().spec;
     let names: Vec<String> = after("--config-rm app --secret-add source=api,target=app")
         .grants
         .into_iter()
@@ -124,17 +125,17 @@ fn removing_a_missing_element_gives_a_note_and_applies_the_rest() {
         ("--publish-rm 80", "the service has no port 80"),
         ("--label-rm teir", "the service has no label teir; did you mean tier?"),
     ] {
-        let changed = apply_update(&update(options(line)), &web(Executor::Container), &[]).unwrap();
+        let changed = apply_update(&update(options(line)), &web(Executor::Container), &[], &[]).unwrap();
         assert_eq!((changed.notes, changed.spec), (vec![note.to_owned()], web(Executor::Container)));
     }
 }
 
 #[test]
 fn a_process_cannot_have_ports_and_needs_a_command() {
-    let report = apply_update(&update(options("--publish-add 80")), &web(Executor::Process), &[]).unwrap_err();
+    let report = apply_update(&update(options("--publish-add 80")), &web(Executor::Process), &[], &[]).unwrap_err();
     assert_eq!(report.message, "--publish-add applies only to containers, and this service does not run containers");
     let changes = SpecChanges { args: Some(String::new()), ..SpecChanges::default() };
-    let report = apply_update(&update(changes), &web(Executor::Process), &[]).unwrap_err();
+    let report = apply_update(&update(changes), &web(Executor::Process), &[], &[]).unwrap_err();
     assert_eq!(report.message, "a process requires a command");
 }
 
@@ -142,13 +143,13 @@ fn a_process_cannot_have_ports_and_needs_a_command() {
 fn force_increases_its_counter() {
     let mut forced = update(SpecChanges::default());
     forced.force = true;
-    assert_eq!(apply_update(&forced, &web(Executor::Process), &[]).unwrap().spec.run.unwrap().force, 1);
+    assert_eq!(apply_update(&forced, &web(Executor::Process), &[], &[]).unwrap().spec.run.unwrap().force, 1);
 }
 
 #[test]
 fn settings_of_another_executor_are_refused() {
     let message = |line: &str, executor| {
-        apply_update(&update(options(line)), &web(executor), &[])
+        apply_update(&update(options(line)), &web(executor), &[], &[])
             .map(|_| ())
             .map_err(|report| report.message)
             .unwrap_err()
@@ -163,7 +164,7 @@ fn settings_of_another_executor_are_refused() {
 fn health_checks_can_be_disabled_and_enabled_again() {
     let mut service = web(Executor::Container);
     let mut health = |line: &str| {
-        service = apply_update(&update(options(line)), &service, &[]).unwrap().spec;
+        service = apply_update(&update(options(line)), &service, &[], &[]).unwrap().spec;
         service.run.clone().unwrap().health.unwrap()
     };
     assert_eq!(health("--health-cmd 'curl -f localhost' --health-retries 5").test, ["CMD-SHELL", "curl -f localhost"]);
