@@ -49,5 +49,5 @@ fn a_rollback_returns_to_the_files_that_its_spec_has_lost() {
     script.play(update("web", spec("web", &["b"])));
     assert_eq!(count_after(&mut script, revoke("a", None)), 0);
     assert_eq!(count_after(&mut script, roll_back()), 1);
-    assert_eq!(count_after(&mut script, health("healthy")), 0);
+    assert_eq!(count_after(&mut script, roll_back()), 0);
 }
