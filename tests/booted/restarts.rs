@@ -71,7 +71,7 @@ pub(crate) fn other_tasks_are_replaced(m1: &Machine, w1: &Machine) {
     m1.wait_until("wardroom service ps --no-trunc app | grep 'task record is damaged'");
 
     m1.wait_until(&format!("test -e {RECORD_OF_APP}"));
-    m1.ok("wardroom secret update --lease 1h app_key");
+    assert!(m1.ok("wardroom secret update --lease 1h app_key 2>&1").contains("of a daemon stops its tasks"));
     m1.wait_until(&format!("test ! -e {RECORD_OF_APP}"));
     let before = unit();
     crash(m1);

@@ -265,6 +265,14 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
         warnings.push(format!("the provider of {name} will not know a generated key; use --rotate-hook"));
     }
 
+    // A daemon that is down could not erase the files in time, so it keeps none.
+    if request.lease_ms.is_some_and(|lease_ms| lease_ms > 0) {
+        warnings.push(format!(
+            "with a lease, each restart or upgrade of a daemon stops its tasks with {name} and their units, and \
+             empties containers' mounts; new tasks need a manager"
+        ));
+    }
+
     let removes_max_age = request.max_age_ms == Some(0);
     let has_next_rotation = secret.due_at_ms > 0;
     let keeps_schedule = has_next_rotation && !request.schedule_off && request.schedule.is_none();
