@@ -113,7 +113,7 @@ impl TemplateContext {
         Ok(Arc::new(run))
     }
 
-    /// Runs a template with Docker's functions and `envQuote`. The error may contain a secret value from `targets`.
+    /// Runs a template with Docker's functions and `systemdQuote`. The error may contain a secret value from `targets`.
     fn execute(&self, template: &[u8], targets: &Arc<Targets>, budget: &Budget) -> Result<Vec<u8>, TemplateError> {
         let env = Arc::clone(&self.env);
         let secrets = Arc::clone(targets);
@@ -121,7 +121,7 @@ impl TemplateContext {
         let functions = Template::new("")
             .missing_key(MissingKey::Error)
             .func("index", index)
-            .func("envQuote", env_quote)
+            .func("systemdQuote", systemd_quote)
             .func("env", move |args| {
                 let name = argument("env", args)?;
                 Ok(env.get(name).cloned().unwrap_or_default().to_value())
@@ -180,8 +180,8 @@ fn index(args: &[Value]) -> Result<Value, TemplateError> {
 }
 
 /// Quotes a text for systemd's `EnvironmentFile=`. That knows no escapes such as the `\n` of `printf "%q"`.
-fn env_quote(args: &[Value]) -> Result<Value, TemplateError> {
-    let text = argument("envQuote", args)?;
+fn systemd_quote(args: &[Value]) -> Result<Value, TemplateError> {
+    let text = argument("systemdQuote", args)?;
     if text.contains('\0') {
         return Err(TemplateError::Exec("a variable cannot hold a NUL byte; store it in base64".into()));
     }
@@ -374,9 +374,9 @@ mod tests {
 
     #[test]
     fn a_variable_keeps_its_line_breaks_and_refuses_binary_values() {
-        assert_eq!(expand(r#"{{ envQuote "$a\n\\\"'" }}"#).as_deref(), Ok("\"\\$a\n\\\\\\\"'\""));
-        assert!(expand(r#"{{ secret "binary" | envQuote }}"#).is_err());
-        assert!(expand(r#"{{ envQuote "a\x00" }}"#).is_err_and(|error| error.contains("NUL byte")));
+        assert_eq!(expand(r#"{{ systemdQuote "$a\n\\\"'" }}"#).as_deref(), Ok("\"\\$a\n\\\\\\\"'\""));
+        assert!(expand(r#"{{ secret "binary" | systemdQuote }}"#).is_err());
+        assert!(expand(r#"{{ systemdQuote "a\x00" }}"#).is_err_and(|error| error.contains("NUL byte")));
     }
 
     #[test]
