@@ -50,6 +50,7 @@ fn the_package_works_as_the_manual_says() {
     rollouts::a_unit_that_starts_with_its_files_is_not_reloaded(m1, w1);
     rollouts::a_revoked_unit_stays_stopped_on_another_machine(m1, w1);
     rollouts::a_reloaded_unit_does_not_return_without_its_revoked_file(m1, w1);
+    rollouts::a_unit_that_nobody_has_stopped_fails_and_returns(m1);
     rollouts::a_reload_does_not_verify_variables(m1);
     rollouts::a_unit_is_restarted_on_one_machine_at_a_time_and_watched(&site.machines);
     rollouts::a_process_that_is_down_does_not_block_its_repair(m1);

@@ -339,6 +339,24 @@ ExecReload=test -e /run/wardroom/files/open/open\n[Install]\nWantedBy=multi-user
     m1.ok("wardroom service rm open; wardroom secret rm open");
 }
 
+pub(crate) fn a_unit_that_nobody_has_stopped_fails_and_returns(m1: &Machine) {
+    m1.write("/etc/systemd/system/base.service", "[Service]\nExecStart=sleep 9999\n");
+    let unit = "[Unit]\nBindsTo=base.service\nAfter=base.service\n[Service]\nExecStart=sleep 9999
+[Install]\nWantedBy=multi-user.target\n";
+    m1.write("/etc/systemd/system/top.service", unit);
+    m1.ok("systemctl enable top; wardroom secret create top --generate 16; wardroom service create --name top \
+           --executor files --constraint node.hostname==m1 --secret top --restart-unit top --update-monitor 1s");
+    let rotate = "wardroom secret rotate top --generate 16 --yes";
+    for (end, cause) in [("top", "has exited by itself"), ("-s KILL base", "base.service has ended")] {
+        m1.ok(&format!("systemctl kill {end}"));
+        m1.wait_until(&format!("wardroom status --all | grep '{cause}'"));
+        m1.ok(&format!("systemctl start base; {rotate}; systemctl is-active top"));
+    }
+    m1.ok(&format!("systemctl stop base; {rotate}"));
+    assert_eq!(m1.ok("systemctl show -P ActiveState top"), "inactive", "an operator has stopped it");
+    m1.ok("systemctl disable top; wardroom service rm top; wardroom secret rm top");
+}
+
 pub(crate) fn a_socket_stops_and_returns_with_its_unit(m1: &Machine) {
     let unit = "[Service]\nRestart=always\nLoadCredential=key:/run/wardroom/files/sock/sock
 ExecStart=sh -c 'test ! -e /run/sock.broken && exec sleep 9999'\n";

@@ -103,8 +103,11 @@ impl Observer {
             if state.is_scheduled_job() {
                 continue;
             }
-            let must_run = !self.stopped.stays_stopped(job, unit) && !state.was_told_to_stop().await;
+            let failure = state.unplanned_stop().await;
+            let must_run =
+                !self.stopped.stays_stopped(job, unit) && (failure.is_some() || !state.was_told_to_stop().await);
             let mut sample = Sample { must_run, ..state.sample() };
+            sample.phase = failure.unwrap_or(sample.phase);
             if !must_run && sample.phase != Phase::Running {
                 sample.phase = Phase::Stopped;
             }

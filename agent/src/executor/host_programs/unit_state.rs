@@ -40,8 +40,10 @@ impl UnitState {
         matches!(state.get("LoadState"), "loaded" | "masked").then_some(state)
     }
 
+    /// The phase of a hook's unit, which is meant to keep running.
     pub(super) async fn phase_of(unit: &str) -> Option<Phase> {
-        Some(Self::of(unit).await?.phase())
+        let state = Self::of(unit).await?;
+        Some(state.unplanned_stop().await.unwrap_or_else(|| state.phase()))
     }
 
     pub(super) fn get(&self, property: &str) -> &str {
@@ -145,6 +147,32 @@ impl UnitState {
         // systemd forgets the times of a unit that is neither running nor enabled.
         let is_forgotten = self.get("ActiveState") == "inactive" && self.get("ActiveExitTimestampMonotonic") == "0";
         self.shows_requested_stop() || (is_forgotten && self.was_last_told_to("stop", UNIX_EPOCH).await)
+    }
+
+    /// The failure of an enabled unit that is down although nobody has stopped it. systemd sees none in that.
+    pub(super) async fn unplanned_stop(&self) -> Option<Phase> {
+        let may_end = self.is_job() || !self.get("TriggeredBy").is_empty();
+        if self.get("ActiveState") != "inactive" || !self.is_enabled() || may_end {
+            return None;
+        }
+        if !self.shows_requested_stop() && self.number("ExecMainCode") != 0 {
+            return Some(Phase::Failed("has exited by itself".to_owned()));
+        }
+        // A requested stop takes the units down in the opposite order.
+        let is_earlier = |name: &&str| self.get("After").split_whitespace().any(|other| other == *name);
+        let needed = self.get("BindsTo").split_whitespace().filter(|name| !name.starts_with("wardroom-files@"));
+        for name in needed.filter(is_earlier) {
+            if Self::of(name).await?.was_down_at(self.time("ActiveExitTimestampMonotonic")) {
+                return Some(Phase::Failed(format!("has stopped, because {name} has ended")));
+            }
+        }
+        None
+    }
+
+    /// Whether `time` is within the unit's last downtime.
+    fn was_down_at(&self, time: MonotonicTime) -> bool {
+        let (left, entered) = (self.time("ActiveExitTimestampMonotonic"), self.time("ActiveEnterTimestampMonotonic"));
+        left < time && (entered < left || entered > time)
     }
 
     fn shows_requested_stop(&self) -> bool {
