@@ -59,7 +59,7 @@ fn restart_readers(console: &mut Terminal) {
     console.keys("f");
     shows(console, &["2 tasks replaced", "y restart it"]);
     confirm(console, "y");
-    shows(console, &["● No running program uses it"]);
+    shows(console, &["● Readers restarted or reloaded"]);
 }
 
 /// Waits until the map shows that both tasks have read their file.

@@ -47,7 +47,7 @@ impl Goal {
             Self::NoOtherAccess => "the account has no other way in",
             Self::Retired => "the key is retired at its provider",
             Self::Withdrawn => "the value no longer works",
-            Self::Unused => "no running program still uses the value",
+            Self::Unused => "its readers have ended, or read a newer version",
         }
     }
 
@@ -66,7 +66,7 @@ impl Goal {
             Self::NoOtherAccess => ("End its other access", "No other access"),
             Self::Retired => ("Retire the key", "Key retired"),
             Self::Withdrawn => ("Withdraw it yourself", "Withdrawn"),
-            Self::Unused => ("Restart its readers", "No running program uses it"),
+            Self::Unused => ("Restart its readers", "Readers restarted or reloaded"),
         };
         if is_done { result } else { instruction }
     }
