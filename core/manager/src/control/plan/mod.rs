@@ -9,6 +9,8 @@ mod cluster;
 mod credentials;
 mod nodes;
 mod outages;
+mod pruning;
+mod revocations;
 mod secrets;
 mod services;
 mod swarms;
@@ -31,7 +33,9 @@ use crate::wire::error::Failure;
 
 pub(crate) use cluster::{cluster_update, dek_rotation, root_rotation, unlock_key_rotation};
 pub(crate) use nodes::{node_removal, node_update};
-pub(crate) use secrets::{RetentionRule, pruning, repeats_revocation, revocation, rotation};
+pub(crate) use pruning::{RetentionRule, pruning};
+pub(crate) use revocations::{repeats_revocation, revocation};
+pub(crate) use secrets::rotation;
 pub(crate) use services::{grants, update};
 pub(crate) use unconfirmed_copies::{WriteOff, write_off};
 
