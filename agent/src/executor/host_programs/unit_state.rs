@@ -176,7 +176,7 @@ impl UnitState {
     }
 
     fn shows_requested_stop(&self) -> bool {
-        let time = |event: &str| self.get(&format!("{event}TimestampMonotonic")).parse::<u64>().unwrap_or(0);
+        let time = |event: &str| self.time(&format!("{event}TimestampMonotonic"));
         let stopped_first = time("ExecMainStart") < time("ActiveExit")
             && (time("ActiveExit") < time("ExecMainExit") || self.number("MainPID") != 0);
         match self.get("ActiveState") {
