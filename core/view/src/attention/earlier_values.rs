@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::ClusterView;
 use wardroom_api::host_files::CONTAINER;
-use wardroom_api::v1::{Executor, FileRecord, Service, ServiceSpec, Task, TaskState};
+use wardroom_api::v1::{FileRecord, Service, ServiceSpec, Task, TaskState};
+use wardroom_api::{ClusterView, service_of};
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::reads;
@@ -35,8 +35,6 @@ pub(super) fn add_findings(
 ) {
     let Some(spec) = &service.spec else { return };
     report_units_left_behind(view, service, tasks, findings);
-    report_programs_without_task(view, service, tasks, findings);
-    report_earlier_revoked_values(view, service, tasks, findings);
     let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
     let time_to_reread_ms = monitor_ms.max(MIN_TIME_TO_REREAD_MS);
 
@@ -98,49 +96,48 @@ fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Tas
     }
 }
 
-/// A program that is only reloaded keeps running when its task leaves the machine, and no rotation reaches it there.
-fn report_programs_without_task(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
-    let Some(spec) = service.spec.as_ref().filter(|spec| spec.executor() == Executor::Files) else { return };
-    let has_task = |node_id: &str| tasks.iter().any(|task| task.node_id == node_id && format::is_active(task));
-    let grants = spec.grants.iter().filter(|grant| grant.pinned == 0);
-    for secret in grants.filter_map(|grant| view.secrets.get(&grant.secret_id)) {
-        let programs: BTreeSet<String> = reads::outdated_in_host_programs(view, spec, secret)
-            .filter(|file| view.nodes.contains_key(&file.node_id) && !has_task(&file.node_id))
-            .map(|file| describe_readers(view, file))
-            .collect();
-        if !programs.is_empty() {
-            let (name, secret) = (&spec.name, secret_name(view, &secret.id));
-            let what = format!("{} may still use an earlier value of {secret}", Vec::from_iter(programs).join("; "));
-            let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/no-task"));
-            findings
-                .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
-                .why(format!("rotations do not reach it, because service {name} has no task there; stop the program"))
-                .command(format!("wardroom service ps {name}"));
+/// Reports the host programs with an old value that no task accounts for. They outlast their task, service and secret,
+/// and no rotation reaches them then.
+pub(super) fn report_programs_without_task(view: &ClusterView, findings: &mut Findings) {
+    let mut tasks: BTreeMap<(&str, &str), Vec<&Task>> = BTreeMap::new();
+    for task in view.tasks.values().filter(|task| format::is_active(task)) {
+        tasks.entry((service_of(&task.name), &task.node_id)).or_default().push(task);
+    }
+    let mut programs: BTreeMap<(&str, &str), BTreeSet<String>> = BTreeMap::new();
+    for file in reads::outdated_in_host_programs(view) {
+        let service = service_of(&file.task_name);
+        let mut tasks = tasks.get(&(service, file.node_id.as_str())).into_iter().flatten();
+        if !tasks.any(|task| accounts_for(view, task, file)) {
+            programs.entry((service, &file.secret_id)).or_default().insert(describe_readers(view, file));
         }
+    }
+
+    for ((service, secret_id), programs) in programs {
+        let (programs, name) = (Vec::from_iter(programs).join("; "), secret_name(view, secret_id));
+        let (suffix, value, why) = if has_current_value(view, secret_id) {
+            ("no-task", "an earlier", "the task that gave it the value has ended; stop or restart the program")
+        } else {
+            ("revoked", "a revoked", "the file is erased, but the program still runs; stop it")
+        };
+        let is_listed = view.secrets.contains_key(secret_id);
+        let about = if is_listed { About::Secret(secret_id.to_owned()) } else { About::ALL_SECRETS };
+        let finding_name = Check::EarlierValue.finding_name(format!("{service}/{name}/{suffix}"));
+        findings
+            .add(Severity::Warning, finding_name, format!("{programs} may still use {value} value of {name}"), about)
+            .why(why)
+            .command(format!("wardroom secret holders {name}"));
     }
 }
 
-/// A program that has missed a rotation outlasts a revocation too, after which its task has no file to compare with.
-fn report_earlier_revoked_values(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
-    let Some(spec) = service.spec.as_ref().filter(|spec| spec.executor() == Executor::Files) else { return };
-    let files = tasks.iter().flat_map(|task| secrets::file_records_of_task(view, task));
-    let secret_ids: BTreeSet<&str> = files.map(|file| file.secret_id.as_str()).collect();
-    for secret in secret_ids.into_iter().filter_map(|id| view.secrets.get(id)).filter(|secret| secret.current == 0) {
-        let last_read: Vec<_> = tasks.iter().flat_map(|task| reads::values_in_use(view, task)).collect();
-        let programs: BTreeSet<String> = reads::outdated_in_host_programs(view, spec, secret)
-            .filter(|file| view.nodes.contains_key(&file.node_id) && !last_read.contains(file))
-            .map(|file| describe_readers(view, file))
-            .collect();
-        if !programs.is_empty() {
-            let (programs, secret) = (Vec::from_iter(programs).join("; "), &secret.name);
-            let what = format!("{programs} may still use a revoked value of {secret}");
-            let finding_name = Check::EarlierValue.finding_name(format!("{}/{secret}/revoked", spec.name));
-            findings
-                .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
-                .why("it has read the value before a rotation; stop the program")
-                .command(format!("wardroom secret holders {secret}"));
-        }
-    }
+/// Whether the findings of the task's service say what is known about the readers of `file`.
+fn accounts_for(view: &ClusterView, task: &Task, file: &FileRecord) -> bool {
+    let last_read = reads::values_in_use(view, task);
+    let has_successor = task.id == file.task_id || last_read.iter().any(|other| other.secret_id == file.secret_id);
+    last_read.contains(&file) || (has_successor && has_current_value(view, &file.secret_id))
+}
+
+fn has_current_value(view: &ClusterView, secret_id: &str) -> bool {
+    view.secrets.get(secret_id).is_some_and(|secret| secret.current != 0)
 }
 
 /// Checks whether the secret value that a task's program last read is outdated. If so, returns the id of the secret to

@@ -115,6 +115,7 @@ pub fn all_findings(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64)
     rotations::report_paused(view, &mut findings);
     services::add_findings(view, now_ms, &mut findings);
     services::placement::add_findings(view, &mut findings);
+    earlier_values::report_programs_without_task(view, &mut findings);
     secrets::add_findings(view, secret_index, now_ms, &mut findings);
     credentials::add_findings(view, secret_index, now_ms, &mut findings);
     expiry::report_failed_renewals(view, &mut findings);

@@ -49,37 +49,29 @@ pub(crate) fn reread_command(spec: &ServiceSpec, secret_name: &str) -> String {
 /// These only start other programs, which read the file anew each time.
 const SCHEDULERS: [&str; 3] = ["cron", "crond", "atd"];
 
-/// The service's erased files of the secret that programs may still have in memory, if `version` has another value.
-fn other_values_in_memory<'a>(
-    view: &'a ClusterView,
-    spec: &ServiceSpec,
-    secret_id: &'a str,
-    version: u32,
-) -> impl Iterator<Item = (&'a FileRecord, &'a MemoryCopy)> {
-    let value_of = move |number| Some(view.secrets.get(secret_id)?.version(number)?.first_with_value());
-    let files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
-    files.filter_map(|old| Some((old, old.memory.as_ref()?))).filter(move |(old, _)| {
-        service_of(&old.task_name) == spec.name
-            && old.version != version
-            && value_of(old.version).is_none_or(|value| Some(value) != value_of(version))
-    })
+fn has_same_value(secret: Option<&Secret>, file: &FileRecord, version: u32) -> bool {
+    let value_of = |number| Some(secret?.version(number)?.first_with_value());
+    file.version == version || value_of(file.version).is_some_and(|value| Some(value) == value_of(version))
 }
 
 fn unit_name(unit: &str) -> &str {
     short_unit_name(unit.trim_end_matches(IN_VARIABLES))
 }
 
-/// The service's files with an earlier value of the secret, which a known host program may still use.
-pub(crate) fn outdated_in_host_programs<'a>(
-    view: &'a ClusterView,
-    spec: &ServiceSpec,
-    secret: &'a Secret,
-) -> impl Iterator<Item = &'a FileRecord> {
+/// The erased files whose value is neither current nor pinned, and may still be used by a known program on a node.
+pub(crate) fn outdated_in_host_programs(view: &ClusterView) -> impl Iterator<Item = &FileRecord> {
     let names_program = |copy: &MemoryCopy| {
         copy.units.iter().any(|unit| !SCHEDULERS.contains(&unit_name(unit))) || copy.location.contains("process ")
     };
-    let copies = other_values_in_memory(view, spec, &secret.id, secret.current);
-    copies.filter(move |(_, copy)| names_program(copy)).map(|(file, _)| file)
+    let is_wanted = |file: &FileRecord| {
+        let Some(secret) = view.secrets.get(&file.secret_id).filter(|secret| secret.current != 0) else { return false };
+        let specs = view.service_named(service_of(&file.task_name)).into_iter().flat_map(|service| &service.spec);
+        let mut grants = specs.flat_map(|spec| &spec.grants).filter(|grant| grant.secret_id == secret.id);
+        has_same_value(Some(secret), file, secret.current) || grants.any(|grant| grant.pinned == file.version)
+    };
+    view.file_records.values().chain(view.insertions.values()).filter(move |file| {
+        file.memory.as_ref().is_some_and(names_program) && view.nodes.contains_key(&file.node_id) && !is_wanted(file)
+    })
 }
 
 /// The units and containers that may still have an earlier value of this file, because the service's hook is meant for
@@ -88,9 +80,12 @@ pub fn units_left_behind<'a>(view: &'a ClusterView, spec: &ServiceSpec, file: &'
     let Some(hook) = spec.reload_hook() else { return BTreeSet::new() };
     let named: Vec<&str> =
         hook.restarted_units().iter().chain(hook.reloaded_units()).map(|unit| unit_name(unit)).collect();
-    other_values_in_memory(view, spec, &file.secret_id, file.version)
-        .filter(|(old, _)| old.node_id == file.node_id)
-        .flat_map(|(_, copy)| &copy.units)
+    let secret = view.secrets.get(&file.secret_id);
+    view.file_records_of_secret(&file.secret_id)
+        .chain(view.insertions.owned_by(&file.secret_id))
+        .filter(|old| old.node_id == file.node_id && service_of(&old.task_name) == spec.name)
+        .filter(|old| !has_same_value(secret, old, file.version))
+        .flat_map(|old| old.memory.iter().flat_map(|copy| &copy.units))
         .filter_map(|unit| {
             let name = unit_name(unit);
             let is_left_out = if named.is_empty() {
@@ -170,6 +165,31 @@ mod tests {
             spec.grants.clear();
         }
         assert!(earlier_value_findings(&view, ROTATED)[0].contains("although the grant was removed"));
+    }
+
+    #[test]
+    fn a_host_program_is_reported_after_its_task_service_and_secret_are_gone() {
+        let mut view = view(true);
+        view.nodes.insert("n".into(), testing::node("n", "m2"));
+        let units = vec!["container shop".to_owned()];
+        let memory = MemoryCopy { location: "container shop on m2".into(), units, ends_with_task: false };
+        let old = view.file_records.values_mut().find(|file| file.version == 1).unwrap();
+        (old.memory, old.task_name, old.secret_name) = (Some(memory), "web.1".into(), "db_password".into());
+        let set_current = |view: &mut ClusterView, number| view.secrets.values_mut().for_each(|s| s.current = number);
+        let reported = |view: &ClusterView| earlier_value_findings(view, ROTATED).join("\n");
+        set_current(&mut view, 2);
+        assert_eq!(reported(&view), "", "it may have read the new file");
+
+        view.tasks.clear();
+        assert!(reported(&view).starts_with("container shop on m2 may still use an earlier value of db_password"));
+        set_current(&mut view, 1);
+        assert_eq!(reported(&view), "");
+        set_current(&mut view, 0);
+        let revoked = reported(&view);
+        assert!(revoked.starts_with("container shop on m2 may still use a revoked value of db_password"));
+        view.services.clear();
+        view.secrets.clear();
+        assert_eq!(reported(&view), revoked);
     }
 
     #[test]
