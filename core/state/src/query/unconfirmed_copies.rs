@@ -55,6 +55,13 @@ impl State {
         service.run_spec_of(task.generation).is_some_and(|run| run.executor.is_swarm())
     }
 
+    /// Whether a worker of the cluster can still report that the programs with this file's value have ended.
+    pub fn is_watched(&self, key: &FileRecordKey) -> bool {
+        self.nodes().contains_key(&key.node)
+            && self.unconfirmed_copy(key).is_none()
+            && self.memory_copy(key).is_some_and(|copy| copy.readers.are_watched())
+    }
+
     pub fn suspect_machines(&self) -> &BTreeMap<NodeId, SuspectMachine> {
         &self.nodes.suspect_machines
     }

@@ -69,6 +69,8 @@ pub struct Exposure {
     pub steps: Vec<Step>,
     /// Sentences about what wardroom cannot know or do.
     pub limitations: Vec<String>,
+    /// How many copies of the value an admin has written off.
+    write_offs: usize,
     capabilities: Capabilities,
 }
 
@@ -108,6 +110,7 @@ impl Exposure {
         // Find out what remains to be done. These parts read the fields that were set above.
         exposure.credentials = credentials::of_secret(secret);
         exposure.credentials.retain(|credential| exposure.versions.contains(&credential.version));
+        exposure.write_offs = records.iter().filter(|record| exposure.is_written_off_by(record)).count();
         exposure.steps = steps::steps_to_close(view, secret, &exposure);
         exposure.limitations = exposure.describe_limitations(view, records);
         exposure
@@ -265,9 +268,9 @@ impl Exposure {
             ));
         }
 
-        let write_offs = records.iter().filter(|record| self.is_written_off_by(record)).count();
-        if write_offs > 0 {
-            sentences.push(format!("No erasure was confirmed for {}.", format::count(write_offs, "written-off file")));
+        if self.write_offs > 0 {
+            let files = format::count(self.write_offs, "written-off file");
+            sentences.push(format!("No erasure was confirmed for {files}."));
         }
         sentences
     }

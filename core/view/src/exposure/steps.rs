@@ -294,6 +294,9 @@ fn step_without_known_readers(view: &ClusterView, secret: &Secret, leak: &Exposu
     if files.any(|file| file.state() != FileRecordState::Erased) {
         return Step::pending(goal, "once its files are erased".to_owned());
     }
+    if leak.write_offs > 0 {
+        return Step::done(goal, "by an admin's word: readers that were written off may still run".to_owned());
+    }
     Step::done(goal, "each reader has ended, or has read a newer file".to_owned())
 }
 

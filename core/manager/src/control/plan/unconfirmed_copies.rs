@@ -114,6 +114,9 @@ pub(crate) fn write_off(state: &State, selected: &WriteOff, health: &Health) -> 
             format!("{version} is still the current value, and a later revoke will not list these copies"),
         );
     }
+    if copies.iter().any(|key| state.is_watched(key)) {
+        plan.add_check(CheckLevel::Warn, "these programs may still run with the value; stop or restart them first");
+    }
     if !copies.is_empty() || !machines.is_empty() {
         plan.add_check(CheckLevel::Warn, "nothing is erased: the cluster only stops reporting these copies");
     }

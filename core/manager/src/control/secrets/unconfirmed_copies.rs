@@ -71,10 +71,15 @@ fn select_for_write_off(state: &State, request: &v1::WriteOffCopiesRequest) -> R
     let version = VersionScope::from_proto(*version).number();
     let selector = Selector { reference, secret, version, hostname };
 
-    let copies = selector.copies(state);
+    let (watched, mut copies): (Vec<_>, Vec<_>) = selector.copies(state).partition(|key| state.is_watched(key));
     // The values to write off on lost machines. `None` stands for the values of all secrets.
     let values = secret.map(|id| SecretValues { secret: id.clone(), version });
     let machines = selector.machines(state, values.as_ref());
+    // Otherwise an admin who gives up on a lost machine would also hide a program that runs elsewhere.
+    if copies.is_empty() && machines.is_empty() {
+        copies = watched;
+    }
+    copies.truncate(COPIES_MAX);
     // Credentials are selected only if no copy or machine matches. Otherwise an admin who only wants to forget a copy
     // could accidentally stop our attempts to disable a working account.
     let selects_credentials = hostname.is_empty() && copies.is_empty() && machines.is_empty();
@@ -113,9 +118,9 @@ impl Selector<'_> {
         self.hostname.is_empty() || hostname.eq_ignore_ascii_case(self.hostname)
     }
 
-    /// Up to [`COPIES_MAX`] copies of secret values that pass the filters, and whose erasure no worker will confirm. A
-    /// copy that a running task still updates is left out.
-    fn copies(&self, state: &State) -> Vec<FileRecordKey> {
+    /// The copies of secret values that pass the filters, and whose erasure no worker will confirm. A copy that a
+    /// running task still updates is left out.
+    fn copies(&self, state: &State) -> impl Iterator<Item = FileRecordKey> {
         let files = state.unconfirmed_copies().filter(|(key, copy)| !is_kept_up_to_date(state, key, copy));
         // A running task gives its proof with a restart.
         let in_memory = state.memory_copies_of_erased_files().filter(|(key, copy)| {
@@ -131,8 +136,6 @@ impl Selector<'_> {
                     && self.matches_host(hostname)
             })
             .map(|(key, ..)| key.clone())
-            .take(COPIES_MAX)
-            .collect()
     }
 
     /// The ids of the selected machines that were removed from the cluster but may still have secrets. If the request
