@@ -5,6 +5,7 @@
 //! ```
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
+mod containers;
 mod machine;
 mod manual;
 mod proofs;
@@ -41,10 +42,12 @@ fn the_package_works_as_the_manual_says() {
     rollouts::a_restart_waits_for_dependent_jobs_and_watches_dependent_servers(m1);
     rollouts::a_job_of_a_timer_is_neither_interrupted_nor_started(m1);
     rollouts::an_operators_stop_during_a_trial_is_no_crash(m1);
-    rollouts::a_container_that_loses_its_mounted_file_fails_the_rotation(m1);
-    rollouts::containers_with_a_variable_are_watched_and_others_are_named(m1);
+    containers::a_container_that_loses_its_mounted_file_fails_the_rotation(m1);
+    containers::containers_with_a_variable_are_watched_and_others_are_named(m1);
+    containers::only_a_container_that_nobody_has_stopped_fails(m1);
+    containers::a_container_is_reported_after_its_service_is_removed(m1);
     rollouts::a_socket_stops_and_returns_with_its_unit(m1);
-    rollouts::a_machine_without_its_container_goes_first(m1, w1);
+    containers::a_machine_without_its_container_goes_first(m1, w1);
     rollouts::a_new_file_does_not_lock_a_user_out(m1);
     rollouts::enabled_units_return_with_the_daemon(m1, w1);
     rollouts::a_unit_that_starts_with_its_files_is_not_reloaded(m1, w1);

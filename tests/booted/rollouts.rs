@@ -194,26 +194,6 @@ ExecStart=sh -c 'echo start >>/srv/shared/seed.log; until rm /run/go; do sleep 0
     m1.ok("wardroom service rm seed; wardroom secret rm seed");
 }
 
-pub(crate) fn a_container_that_loses_its_mounted_file_fails_the_rotation(m1: &Machine) {
-    m1.ok("wardroom secret create lone --generate 16; wardroom service create --name lone --executor files \
-           --constraint node.hostname==m1 --secret lone --reload-cmd true --update-monitor 2s");
-    m1.ok("docker run -d --name lone -v /run/wardroom/files/lone/lone:/key:ro shop sleep 9999");
-    let rotate = "wardroom secret rotate lone --generate 16 --yes";
-    m1.run(rotate).refused(1, &["container lone has an emptied mount"]);
-    m1.wait_until("wardroom service ls | grep 'lone.*failed'");
-    m1.ok("wardroom service update --reload-cmd 'docker restart -t 0 lone' lone");
-    m1.ok(&format!("{rotate}; docker exec lone sh -c 'test -s /key'"));
-    m1.ok("docker rm -f lone; wardroom service rm lone");
-
-    // As at boot, the container is there before the files.
-    m1.ok("docker run -d --name early -v /run/wardroom/files/late:/s:ro shop sleep 9999");
-    m1.ok("wardroom service create -d --name late --executor files --constraint node.hostname==m1 --secret lone");
-    m1.wait_until("wardroom status --all | grep 'container early has an emptied mount'");
-    m1.ok("docker restart -t 0 early; docker exec early sh -c 'test -s /s/lone'");
-    m1.wait_until("wardroom service ls | grep 'late.*running'");
-    m1.ok("docker rm -f early; wardroom service rm late; wardroom secret rm lone");
-}
-
 pub(crate) fn a_new_file_does_not_lock_a_user_out(m1: &Machine) {
     m1.ok("for name in own new; do printf x | wardroom secret create $name -; done");
     m1.ok("wardroom service create --name own --executor files --constraint node.hostname==m1 \
@@ -223,24 +203,6 @@ pub(crate) fn a_new_file_does_not_lock_a_user_out(m1: &Machine) {
     m1.ok("wardroom service update --secret-add new own");
     assert_eq!(m1.ok("sudo -u www-data cat /run/wardroom/files/own/own /run/wardroom/files/own/new"), "xx");
     m1.ok("wardroom service rm own; wardroom secret rm own new");
-}
-
-pub(crate) fn containers_with_a_variable_are_watched_and_others_are_named(m1: &Machine) {
-    let script = "docker rm -f var; docker run -d --name var --env-file /run/wardroom/files/var/var shop \\
-        sh -c 'case $KEY in good*) exec sleep 9999;; esac; exit 3'";
-    m1.write("/srv/var.sh", script);
-    m1.ok("echo KEY=good-1-0123456789abcdef | wardroom secret create var -");
-    m1.ok("wardroom service create --name var --executor files --constraint node.hostname==m1 --secret var \
-           --reload-cmd 'sh /srv/var.sh restart' --update-monitor 3s");
-    let rotate = |value| m1.run(&format!("echo KEY={value}-0123456789abcdef | wardroom secret rotate var - --yes"));
-    rotate("bad-2").refused(1, &["rolled back", "container var has exited with code 3"]);
-
-    let side = m1.ok("docker run -d -v /run/wardroom/files/var:/s:ro shop sh -c 'read key </s/var; exec sleep 9999'");
-    m1.wait_until(&format!("docker top {side} | grep -v read | grep sleep"));
-    let result = rotate("good-3").ok();
-    assert!(result.contains(&format!("(container {side:.12} may keep the old value")), "{result}");
-    m1.wait_until(&format!("wardroom status | grep 'container {side:.12} on m1'"));
-    m1.ok(&format!("docker rm -f var {side}; wardroom service rm var; wardroom secret rm var"));
 }
 
 pub(crate) fn enabled_units_return_with_the_daemon(m1: &Machine, w1: &Machine) {
@@ -381,21 +343,6 @@ ExecStart=sh -c 'test ! -e /run/sock.broken && exec sleep 9999'\n";
     m1.ok(rotate);
     assert_eq!(states(), "active active");
     m1.ok("systemctl stop sock.socket; wardroom service rm sock; wardroom secret rm sock");
-}
-
-pub(crate) fn a_machine_without_its_container_goes_first(m1: &Machine, w1: &Machine) {
-    m1.ok("wardroom secret create pair --generate 16; wardroom service create --name pair --executor files \
-           --mode global --constraint node.hostname!=m2 --secret pair --reload-cmd true --update-monitor 1s");
-    m1.ok("docker run -d --name pair -v /run/wardroom/files/pair:/s:ro shop sh -c 'read key </s/pair; sleep 9999'");
-    w1.ok("docker create --name pair shop sleep 9999");
-    m1.ok("wardroom service update --reload-cmd 'docker restart -t 0 pair' pair");
-    w1.ok("docker rm -f pair");
-    let started = || m1.ok("docker inspect -f {{.State.StartedAt}} pair");
-    let before = started();
-    let warning = "pair is down while its only task restarts";
-    m1.run("wardroom secret rotate pair --generate 16 --yes").refused(1, &[warning, "No such container"]);
-    assert_eq!(started(), before);
-    m1.ok("docker rm -f pair; wardroom service rm pair; wardroom secret rm pair");
 }
 
 pub(crate) fn a_bad_value_fails_although_its_trial_is_disturbed([m1, w1, m2]: &[Machine; 3]) {

@@ -10,6 +10,7 @@ use tokio::time::timeout;
 use wardroom_api::host_files::short_unit_name;
 use wardroom_api::v1::reload::How;
 use wardroom_engine::{Engine, EngineError};
+use wardroom_keys::SecretBytes;
 
 use super::judge::{Group, Observation, Phase, Program, Sample, Trial};
 use super::stopped_units::StoppedUnits;
@@ -138,8 +139,9 @@ impl Observer {
         }
         if let Some((engine, path)) = &self.containers {
             match add_containers(engine, path, &readers.containers, &mut found).await {
-                // This machine may have no engine.
-                Ok(()) | Err(EngineError::Connect { .. }) => {}
+                Ok(()) => {}
+                // This machine may have no engine, or a stopped one.
+                Err(EngineError::Connect { .. }) => found.programs.extend(containers_without_engine(earlier)),
                 Err(error) => return Err(error),
             }
         }
@@ -195,6 +197,17 @@ async fn add_containers(
     Ok(())
 }
 
+/// What has become of the containers of `earlier`. With Docker's `live-restore`, they outlast their engine.
+fn containers_without_engine(earlier: &Observation) -> impl Iterator<Item = (Program, Sample)> {
+    let containers = earlier.programs.clone().into_iter();
+    containers.filter(|(program, _)| matches!(program, Program::Container(_))).map(|(program, mut sample)| {
+        if sample.phase == Phase::Running && process_start_time(sample.pid).is_none() {
+            sample.phase = Phase::Failed("is down, and so is its engine".to_owned());
+        }
+        (program, sample)
+    })
+}
+
 /// Whether the process has mounted `source` before that was replaced. A mount keeps the old file or directory.
 fn has_erased_mount(pid: u32, source: &Path) -> bool {
     let Ok(current) = source.canonicalize() else { return false };
@@ -214,13 +227,21 @@ fn container_sample(container: &Value) -> Sample {
     let phase = match text(&state["Status"]) {
         "running" if state["Health"]["Status"] == "unhealthy" => Phase::Failed("is unhealthy".to_owned()),
         "running" => Phase::Running,
-        status if status == "restarting" || (code != 0 && !STOP_CODES.contains(&code)) => {
+        status if status == "restarting" || (code != 0 && (!STOP_CODES.contains(&code) || was_killed(container))) => {
             Phase::Failed(format!("has exited with code {code}"))
         }
         _ => Phase::Stopped,
     };
     let (pid, restarts) = (number(&state["Pid"]), number(&container["RestartCount"]));
     Sample { phase, pid, restarts, run: text(&state["StartedAt"]).to_owned(), must_run: false }
+}
+
+/// Whether a signal has ended the container although nobody has stopped it, as when its engine stops or memory runs
+/// out. Docker's API does not tell that from `docker stop`, but its file does.
+fn was_killed(container: &Value) -> bool {
+    let path = Path::new(text(&container["HostnamePath"])).with_file_name("config.v2.json");
+    let settings = SecretBytes::new(std::fs::read(path).unwrap_or_default());
+    String::from_utf8_lossy(settings.expose()).contains(r#""HasBeenManuallyStopped":false"#)
 }
 
 fn text(value: &Value) -> &str {
