@@ -10,7 +10,7 @@ use wardroom_state::State;
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::{NodeId, ServiceId, TaskId};
 use wardroom_state::model::node::{Availability, Node, NodeState};
-use wardroom_state::model::service::{Mode, Port, Protocol, RunSpec, Service, ServiceSpec};
+use wardroom_state::model::service::{Executor, Mode, Port, Protocol, RunSpec, Service, ServiceSpec};
 use wardroom_state::model::task::Task;
 
 use crate::replica::Changes;
@@ -343,10 +343,20 @@ impl<'a> Placement<'a> {
         self.count_tasks(&Resource::ServiceOnNode(service.id.clone(), node.clone()))
     }
 
-    /// Returns whether the node has as many tasks of the service as `max_per_node` allows. A limit of 0 means no limit.
-    fn is_at_replica_limit(&self, service: &Service, node: &NodeId) -> bool {
-        let limit = usize::try_from(service.spec.max_per_node).unwrap_or(usize::MAX);
-        limit != 0 && self.count_tasks_of_service(service, node) >= limit
+    /// How many tasks of the service one node may have.
+    ///
+    /// A second task of a files service adds no program, but restarts the one that runs. So such a service leaves each
+    /// node its share, also while that node is down or drained.
+    fn replica_limit(&self, spec: &ServiceSpec) -> usize {
+        match spec.mode {
+            _ if spec.max_per_node != 0 => spec.max_per_node as usize,
+            Mode::Replicated(replicas) if spec.run.executor == Executor::Files && !spec.one_off => {
+                let nodes = self.state.nodes().values().filter(|node| node.runs_tasks && !node.has_left());
+                (replicas as usize)
+                    .div_ceil(nodes.filter(|node| is_node_eligible(self.state, node, spec)).count().max(1))
+            }
+            _ => usize::MAX,
+        }
     }
 
     /// Returns those of the service's ports that other tasks already publish on the node.
@@ -362,9 +372,10 @@ impl<'a> Placement<'a> {
     pub(crate) fn place_task(&mut self, service: &Service) -> Option<NodeId> {
         let networks = shared_networks(self.state, service);
         let needs_swarm_manager = !swarm_managers(self.state, &service.spec).is_empty();
+        let limit = self.replica_limit(&service.spec);
         let node = suitable_nodes(self.state, service)
             .filter(|node| !needs_swarm_manager || is_swarm_manager(self.state, node))
-            .filter(|node| !self.is_at_replica_limit(service, node))
+            .filter(|node| self.count_tasks_of_service(service, node) < limit)
             .filter(|node| self.ports_in_use(service, node).next().is_none())
             .min_by_key(|node| self.rank(service, &networks, node))?;
 
@@ -422,7 +433,7 @@ impl<'a> Placement<'a> {
     /// Collects the nodes that cannot take a task of `service`, grouped by the first reason that applies to each. Nodes
     /// on which the service is not allowed at all, such as those of other teams, are left out.
     fn group_rejected_nodes(&self, service: &Service) -> RejectedNodes {
-        let mut rejected = RejectedNodes::default();
+        let (mut rejected, limit) = (RejectedNodes::default(), self.replica_limit(&service.spec));
         for node in self.state.nodes().values() {
             if !node.runs_tasks || !is_allowed_on(self.state, node, &service.spec) {
                 continue;
@@ -433,7 +444,7 @@ impl<'a> Placement<'a> {
                 let node_info = self.state.node_info(&node.id);
                 let unmet = service.spec.constraints.iter().filter(|constraint| !constraint.matches(node, node_info));
                 rejected.constraints_unmet.add_node(unmet.map(ToString::to_string));
-            } else if self.is_at_replica_limit(service, &node.id) {
+            } else if self.count_tasks_of_service(service, &node.id) >= limit {
                 rejected.at_replica_limit.add_node([]);
             } else {
                 let ports: Vec<String> = self.ports_in_use(service, &node.id).collect();

@@ -5,10 +5,10 @@
 use wardroom_state::State;
 use wardroom_state::model::ids::TaskId;
 use wardroom_state::model::secret::VersionState;
-use wardroom_state::model::service::{FailureAction, RollOrder, RollSettings, UpdateState};
+use wardroom_state::model::service::{Executor, FailureAction, RollOrder, RollSettings, UpdateState};
 use wardroom_state::model::task::{Task, TaskState};
 
-use crate::placement::Usage;
+use crate::placement::{Usage, suitable_nodes};
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
@@ -149,7 +149,10 @@ impl<'a> TaskChanges<'a, '_> {
             return false;
         }
 
-        let node = if is_global { task.node.clone() } else { self.placement.place_task(queue.service) };
+        // The program of a files service stays on its machine.
+        let stays = queue.service.spec.run.executor == Executor::Files
+            && suitable_nodes(queue.state, queue.service).any(|node| Some(node) == task.node.as_ref());
+        let node = if is_global || stays { task.node.clone() } else { self.placement.place_task(queue.service) };
         if node.is_none() && publishes_ports {
             return false;
         }
@@ -192,7 +195,7 @@ pub(crate) enum SlotProgress<'a> {
     /// The replacement task has been running since `since_ms`. It is still being watched for failures, but the rollout
     /// may already go on to the next replicas.
     Monitored { since_ms: i64 },
-    /// The replica's task has ended, and the restart policy does not replace it.
+    /// The replica's task has ended and is not replaced, or it waits for a machine.
     Stopped,
 }
 
@@ -312,6 +315,11 @@ fn progress_of_changed_task<'a>(
     task: &Task,
     decision: &mut Decision,
 ) -> SlotProgress<'a> {
+    // Such a task waits for a machine that is down or drained. The others can be changed without it.
+    let is_files_task = queue.service.spec.run.executor == Executor::Files && queue.all_secrets_have_values();
+    if task.node.is_none() && is_files_task && suitable_nodes(queue.state, queue.service).next().is_some() {
+        return SlotProgress::Stopped;
+    }
     let Some(settled_at_ms) = queue.settled_at_ms(task, rollout.started_at_ms, rollout.monitor_ms) else {
         // The task is not healthy, which normally holds up the rollout. But while a failed secret version is being
         // reverted, a task that has no node yet could keep the other tasks on that version indefinitely. Report it as

@@ -163,8 +163,8 @@ checks! {
     UnreadGrant "unread-grant" Monitored "no service has left a secret unread for a day" {
         Advice "services have secrets that they have not read" "status" About::ALL_SERVICES;
     };
-    Placement "placement" Wardroom "no shared network keeps all replicas of a service on one machine" {
-        Advice "services are placed by their shared networks" "status --all" About::ALL_SERVICES;
+    Placement "placement" Wardroom "no service is known to have its replicas badly spread" {
+        Advice "services have their replicas badly spread" "status --all" About::ALL_SERVICES;
     };
     Autolock "autolock" Monitored "autolock protects the managers' disks";
     SingleManager "single-manager" Monitored "there is more than one manager";

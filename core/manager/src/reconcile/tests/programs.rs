@@ -1,15 +1,50 @@
 //! Tests that a rotation harms no program: not those of a files service, and not one that runs once.
 
+use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::node::Availability;
 use wardroom_state::model::rotation::RotationPhase;
-use wardroom_state::model::service::{Executor, Mode, OnChange, Reload, RestartCondition, RunSpec};
+use wardroom_state::model::service::{Executor, Mode, OnChange, Reload, RestartCondition, RollOrder, RunSpec};
 
 use crate::reconcile::cluster_fixture::{Programs, TestCluster};
 
+fn unit() -> RunSpec {
+    RunSpec { executor: Executor::Files, reload: Some(Reload::Unit("app".into())), ..RunSpec::default() }
+}
+
 fn three_units() -> TestCluster {
-    TestCluster::with_web(Programs::ReadAgain, 3, &[("db", OnChange::Auto)], |spec| {
-        spec.run =
-            RunSpec { executor: Executor::Files, reload: Some(Reload::Unit("app".into())), ..RunSpec::default() };
-    })
+    TestCluster::with_web(Programs::ReadAgain, 3, &[("db", OnChange::Auto)], |spec| spec.run = unit())
+}
+
+#[test]
+fn a_task_waits_for_its_machine_instead_of_joining_another() {
+    let mut cluster = TestCluster::with_workers(3);
+    cluster.secret("db");
+    cluster.service("web", Mode::Replicated(3), vec![TestCluster::grant("db", OnChange::Auto)]);
+    cluster.update("web", |spec| spec.run = unit());
+    cluster.settle_in_time();
+    let nodes = |cluster: &TestCluster| {
+        let mut nodes: Vec<String> = cluster.live().iter().flat_map(|task| &task.node).map(NodeId::to_string).collect();
+        nodes.sort();
+        nodes
+    };
+    cluster.availability("w1", Availability::Drain);
+    cluster.settle_in_time();
+    assert_eq!(nodes(&cluster), ["w2", "w3"]);
+    let id = cluster.rotate("db");
+    cluster.settle_in_time();
+    assert_eq!(cluster.phase(&id), RotationPhase::Done);
+    for order in [RollOrder::StopFirst, RollOrder::StartFirst] {
+        let outdated = cluster.live_ids();
+        cluster.update("web", |spec| {
+            spec.update.order = order;
+            spec.run.env.push(format!("{order:?}=1"));
+        });
+        cluster.settle_in_time();
+        assert!(cluster.live_ids().iter().all(|id| !outdated.contains(id)), "{order:?}");
+    }
+    cluster.availability("w1", Availability::Active);
+    cluster.settle_in_time();
+    assert_eq!(nodes(&cluster), ["w1", "w2", "w3"]);
 }
 
 #[test]

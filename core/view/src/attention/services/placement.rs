@@ -1,10 +1,9 @@
-//! Reports services that are badly placed because they share a network with another service. Networks do not span
-//! machines, so the replicas either all run on one machine, or some of them cannot reach the other service.
+//! Reports services whose replicas share a machine against the user's intent, or cannot reach another service.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Availability, Node, NodeState, RunSpec, Service, ServiceSpec, TaskState};
+use wardroom_api::v1::{Availability, Executor, Node, NodeState, RunSpec, Service, ServiceSpec, TaskState};
 
 use crate::attention::{About, Check, Findings, Severity};
 use crate::{Backend, Capabilities, format, members};
@@ -60,6 +59,10 @@ pub(in crate::attention) fn add_findings(view: &ClusterView, findings: &mut Find
         return;
     }
 
+    for running in view.services.values().filter_map(|service| RunningService::new(view, service)) {
+        report_stacked_files(&running, findings);
+    }
+
     // A service on several shared networks is checked only for the first of them.
     let mut checked_service_ids = BTreeSet::new();
     for (network, services) in services_by_network(view) {
@@ -72,6 +75,21 @@ pub(in crate::attention) fn add_findings(view: &ClusterView, findings: &mut Find
                 report_placement(running, network, neighbor, &services, findings);
             }
         }
+    }
+}
+
+/// Reports a files service that seems to run on more machines than it does.
+fn report_stacked_files(running: &RunningService<'_>, findings: &mut Findings) {
+    let RunningService { service, spec, nodes } = running;
+    let machines = nodes.iter().map(|node| &node.id).collect::<BTreeSet<_>>().len();
+    let replicas = nodes.len().min(spec.replicas as usize);
+    if spec.executor() == Executor::Files && !spec.global && machines < replicas {
+        let (name, machines) = (&spec.name, format::count(machines, "machine"));
+        let what = format!("the {replicas} tasks of {name} are on {machines}, and each machine runs its program once");
+        findings
+            .add(Severity::Advice, Check::Placement.finding_name(name), what, About::Service(service.id.clone()))
+            .why("if more machines meet its constraints, spread the tasks, which restarts the programs")
+            .command(format!("wardroom service update --force {name}"));
     }
 }
 
