@@ -330,8 +330,9 @@ pub(super) fn started_since(since: Ticks) -> Vec<Holder> {
         .map(|process| {
             // A worker that an older server has forked, such as a database's, does not make the whole server a suspect.
             let is_worker = all.get(&process.pid).is_some_and(|stat| stat.is_forked && stat.parent != 1);
-            // Nor does a container's shim make containerd one. Its unit outlasts a restart, so that would never end.
-            let unit = Unit::of_process(process.pid).filter(|unit| !is_worker && unit.name() != "containerd.service");
+            // Nor does a helper make its container engine one. That outlasts a restart, so it would never end.
+            let is_engine = |unit: &Unit| matches!(unit.name().as_str(), "containerd.service" | "docker.service");
+            let unit = Unit::of_process(process.pid).filter(|unit| !is_worker && !is_engine(unit));
             unit.map_or(Scope::Process(process), Scope::Unit).into()
         })
         .collect()
