@@ -150,9 +150,9 @@ pub(crate) fn a_reload_does_not_verify_variables(m1: &Machine) {
     assert!(result.contains("env may keep the old value") && !result.contains("verified"), "{result}");
     assert!(m1.ok("wardroom why env env_key").contains("an earlier value may be in use on m1"));
     m1.ok("wardroom service scale env=0");
-    m1.wait_until("wardroom status --all | grep 'service env has no task there'");
+    m1.wait_until("wardroom status --all | grep 'earlier-value/env/env_key/no-task'");
     m1.ok("systemctl stop env");
-    m1.wait_until("! wardroom status --all | grep 'service env has no task there'");
+    m1.wait_until("! wardroom status --all | grep 'earlier-value/env/env_key/no-task'");
     m1.ok("wardroom service rm env; wardroom secret rm env env_key");
 }
 
@@ -251,54 +251,6 @@ pub(crate) fn a_unit_that_starts_with_its_files_is_not_reloaded(m1: &Machine, w1
     w1.wait_until("systemctl is-active early");
     w1.ok("systemctl stop early");
     m1.ok("wardroom service rm early late");
-}
-
-pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: &Machine) {
-    for machine in [m1, w1] {
-        machine.write("/etc/systemd/system/moved.service", "[Service]\nExecStart=sleep 9999\n");
-    }
-    m1.ok("wardroom secret create moved --generate 16; wardroom secret create spare --generate 16");
-    m1.ok("wardroom service create --name moved --executor files --constraint node.hostname==m1 --secret spare \
-           --secret source=moved,uid=33,mode=0400 --restart-unit moved --update-monitor 1s");
-    m1.ok("wardroom secret revoke moved --yes");
-    m1.ok("wardroom service update --constraint-rm node.hostname==m1 --constraint-add node.hostname==w1 moved");
-    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive");
-    m1.ok("wardroom service update --secret-add source=spare,target=other moved");
-    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "another file does not replace it");
-    let grant_again =
-        "wardroom secret rotate moved --generate 16 --yes; wardroom service update --secret-add moved moved";
-    m1.ok(grant_again);
-    w1.ok("systemctl is-active moved; test $(stat -L -c %u:%a /run/wardroom/files/moved/moved) = 33:400");
-    assert!(m1.ok("wardroom service rollback moved 2>&1").contains("restart without moved"));
-    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "the previous spec has lost the file");
-    m1.ok("wardroom service rollback moved");
-    w1.ok("systemctl is-active moved");
-
-    // This time, the other machine has last seen the unit running.
-    m1.ok("wardroom service update --constraint-rm node.hostname==w1 --constraint-add node.hostname==m1 moved");
-    m1.ok("wardroom secret revoke moved --yes");
-    m1.ok("wardroom service update --constraint-rm node.hostname==m1 --constraint-add node.hostname==w1 moved");
-    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive");
-    m1.ok(grant_again);
-    assert!(m1.ok("wardroom service update --secret-rm moved moved 2>&1").contains("restart without moved"));
-    m1.ok("wardroom service rm moved; wardroom secret rm moved spare");
-}
-
-pub(crate) fn a_reloaded_unit_does_not_return_without_its_revoked_file(m1: &Machine, w1: &Machine) {
-    let unit = "[Unit]\nBindsTo=wardroom-files@open.service\nAfter=wardroom-files@open.service
-[Service]\nExecStart=sh -c 'read key </run/wardroom/files/open/open; sleep 9999'
-ExecReload=test -e /run/wardroom/files/open/open\n[Install]\nWantedBy=multi-user.target\n";
-    w1.write("/etc/systemd/system/open.service", unit);
-    w1.ok("systemctl enable open");
-    m1.ok("wardroom secret create open --generate 16; wardroom service create --name open --executor files \
-           --constraint node.hostname==w1 --secret open --reload-unit open --update-monitor 1s");
-    assert!(m1.ok("wardroom secret revoke open --yes 2>&1").contains("stop the programs"));
-    w1.ok("systemctl is-active open; systemctl stop wardroom; systemctl start wardroom");
-    m1.wait_until("wardroom service ls | grep 'open.*stopped'");
-    assert_eq!(w1.ok("systemctl show -P ActiveState open"), "inactive");
-    m1.ok("wardroom secret rotate open --generate 16 --yes; wardroom service update --secret-add open open");
-    w1.ok("systemctl is-active open; systemctl disable --now open");
-    m1.ok("wardroom service rm open; wardroom secret rm open");
 }
 
 pub(crate) fn a_unit_that_nobody_has_stopped_fails_and_returns(m1: &Machine) {

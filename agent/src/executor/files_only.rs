@@ -80,6 +80,9 @@ impl Executor for FilesOnly {
         };
         // Units may start as soon as the path exists, so this comes first.
         let programs = self.programs(job);
+        if let Err(error) = programs.cancel_pending_starts().await {
+            tracing::warn!(%error, service = job.service.name, "a unit may start without its revoked file");
+        }
         let path =
             self.service_paths_for(job).map(|paths| paths.add(&job.service.name, &job.secrets_dir)).transpose()?;
         // The task may belong to a `wardroom run` process: a separate one, or this one if the worker is a runner. After

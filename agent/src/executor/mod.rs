@@ -64,6 +64,8 @@ pub struct Job {
     /// their reads are not mistaken for reads by the task's program.
     pub reads: Arc<TaskReads>,
     pub credentials: RegistryCredentials,
+    /// Whether the task starts without a file that a revocation has taken from its service.
+    pub lacks_revoked_file: bool,
     /// The executor sends progress messages for users here while it prepares the task, such as `pulling image nginx`.
     pub progress: Arc<watch::Sender<String>>,
 }
@@ -111,7 +113,8 @@ pub struct FileChange {
     pub is_start: bool,
     /// The task's files afterwards.
     pub targets: BTreeSet<String>,
-    /// The files that a revocation or the end of a lease takes away. At the start, those that earlier tasks have lost.
+    /// The files that a revocation or the end of a lease takes away. At the start, and for a hook that only reloads,
+    /// also those that are still missing.
     pub revoked: BTreeSet<String>,
     /// Whether the files have already changed, and a restart of the worker has cut their trial short.
     pub resumes_trial: bool,

@@ -14,6 +14,7 @@ use wardroom_api::v1::TaskReport;
 use super::context::TaskContext;
 use super::file_keeper::FileKeeper;
 use super::record::Record;
+use crate::assignments::AssignedTask;
 use crate::executor::Executor;
 
 /// The state with which the supervision of an adopted task continues.
@@ -51,7 +52,7 @@ impl RecordKeeper {
         files: &FileKeeper,
         executor: &dyn Executor,
         supervision: Supervision,
-        monitor_ms: u64,
+        assignment: &AssignedTask,
     ) {
         let TaskContext { task, shared, .. } = &*self.context;
         if !shared.files.keeps_records() || !executor.can_adopt() {
@@ -62,7 +63,7 @@ impl RecordKeeper {
         if shared.is_restarting() {
             return;
         }
-        let Some(record) = self.build_record(files, supervision, monitor_ms) else {
+        let Some(record) = self.build_record(files, supervision, assignment) else {
             self.remove();
             return;
         };
@@ -88,7 +89,7 @@ impl RecordKeeper {
 
     /// Collects the state that a restarted worker needs to adopt (take over) this task. Returns `None` if the task must
     /// not be adopted, because one of its files has a lease, could not be erased, or is not reported as present.
-    fn build_record(&self, files: &FileKeeper, supervision: Supervision, monitor_ms: u64) -> Option<Record> {
+    fn build_record(&self, files: &FileKeeper, supervision: Supervision, assignment: &AssignedTask) -> Option<Record> {
         let TaskContext { task, shared, reads, log } = &*self.context;
         let Supervision { report, unsignalled, hook_began_at } = supervision;
         let existing_files = files.sets().existing_files();
@@ -109,7 +110,8 @@ impl RecordKeeper {
             slot: task.slot,
             run: (*task.run).clone(),
             report,
-            monitor_ms,
+            monitor_ms: assignment.monitor_ms,
+            revoked_targets: assignment.revoked_targets.clone(),
             hook_began_at,
             sets,
             digests,

@@ -37,6 +37,8 @@ pub(super) struct Record {
     /// The monitor time of a trial that the restart cuts short. Earlier releases have no trials.
     #[serde(default)]
     pub(super) monitor_ms: u64,
+    #[serde(default)]
+    pub(super) revoked_targets: Vec<String>,
     /// Set while the reload hook runs. The restarted worker then finishes it.
     #[serde(default)]
     pub(super) hook_began_at: Option<SystemTime>,
@@ -210,7 +212,7 @@ impl Record {
             swarm_values: Vec::new(),
             monitor_ms: self.monitor_ms,
             loses_revoked_file: false,
-            revoked_targets: Vec::new(),
+            revoked_targets: self.revoked_targets.clone(),
         }
     }
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, SystemTime};
 
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
-use wardroom_api::v1::{TaskReport, TaskState};
+use wardroom_api::v1::{Reload, TaskReport, TaskState};
 use wardroom_api::{Backoff, ProgramHealth, RESTARTS_LABEL, TaskActivity};
 
 use super::adoption::{RecordKeeper, Supervision};
@@ -275,7 +275,7 @@ impl<'a> Supervisor<'a> {
             unsignalled: unsignalled.clone(),
             hook_began_at: *hook_began_at,
         };
-        self.record.save(self.files, self.executor, supervision, assignment.monitor_ms);
+        self.record.save(self.files, self.executor, supervision, assignment);
     }
 
     fn is_on_trial(&self) -> bool {
@@ -288,7 +288,12 @@ impl<'a> Supervisor<'a> {
         if must_change_files {
             // A rollback can take away a file that had replaced a revoked one.
             let before = self.files.sets().published().iter().map(|file| file.target.clone());
-            revoked = before.filter(|target| is_revocation(assignment) || revoked.contains(target)).collect();
+            let mut lost: BTreeSet<String> =
+                before.filter(|target| is_revocation(assignment) || revoked.contains(target)).collect();
+            if self.job.run.reload.as_ref().is_some_and(Reload::only_reloads) {
+                lost.append(&mut revoked);
+            }
+            revoked = lost;
         }
         let change = FileChange {
             is_start: !must_change_files,

@@ -142,6 +142,11 @@ impl Reload {
         words.any(|word| ["restart", "try-restart", "stop", "down", "--force-recreate"].contains(&word))
     }
 
+    /// Whether the hook only tells a running program to read its files again.
+    pub fn only_reloads(&self) -> bool {
+        !self.reloaded_units().is_empty() || matches!(self.how, Some(reload::How::Pidfile(_)))
+    }
+
     /// Says what the hook does and what is watched afterwards, such as `app is reloaded and watched for crashes`.
     pub fn describe(&self) -> String {
         let about = |units: &[String], verb| {

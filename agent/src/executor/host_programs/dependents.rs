@@ -80,13 +80,36 @@ pub(super) async fn start(job: &Job, units: &[String], stopped: &StoppedUnits) {
     start_unless_revoked(job, units.iter().flat_map(|unit| stopped.dependents(job, unit)).collect(), stopped).await;
 }
 
+fn files_unit(job: &Job) -> String {
+    format!("wardroom-files@{}.service", job.service.name)
+}
+
+/// Keeps the enabled units that wait for the files from starting, until [`release_bound_units`].
+pub(super) async fn hold_bound_units(job: &Job, stopped: &StoppedUnits) -> Result<(), ReloadError> {
+    let files_unit = files_unit(job);
+    for (name, _) in of(&files_unit).await.iter().filter(|(_, state)| state.is_enabled() && !state.is_up()) {
+        stopped.add_dependent(job, &files_unit, name);
+        unit::stop(name, job).await?;
+    }
+    Ok(())
+}
+
+pub(super) async fn release_bound_units(job: &Job, stopped: &StoppedUnits) {
+    let files_unit = files_unit(job);
+    start(job, std::slice::from_ref(&files_unit), stopped).await;
+    for name in stopped.dependents(job, &files_unit) {
+        stopped.forget_dependent(job, &files_unit, &name);
+    }
+}
+
 /// A daemon that stops takes down `wardroom-files@` and all that depends on it. Brings back what a boot would start.
 pub(super) async fn restore_bound_units(job: &Job, stopped: &StoppedUnits, files_since: MonotonicTime) {
-    let (files_unit, named) = (format!("wardroom-files@{}.service", job.service.name), hook_units(job));
+    let (files_unit, named) = (files_unit(job), hook_units(job));
     // A socket or a timer may have made it wait for the files, and so it may be active again already.
     let has_stopped = UnitState::of(&files_unit).await.is_some_and(|state| !state.has_been_active_since(files_since));
     // A dependent would start the unit that is to stay stopped.
-    if !has_stopped || named.iter().any(|unit| stopped.stays_stopped(job, unit)) {
+    let is_held = !stopped.dependents(job, &files_unit).is_empty();
+    if !has_stopped || is_held || named.iter().any(|unit| stopped.stays_stopped(job, unit)) {
         return;
     }
     let mut units = of(&files_unit).await;

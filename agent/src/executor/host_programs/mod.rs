@@ -23,6 +23,7 @@ use futures_util::stream::BoxStream;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 use wardroom_api::ProgramHealth;
+use wardroom_api::v1::Reload;
 use wardroom_engine::Engine;
 
 use self::judge::{Group, Phase};
@@ -54,7 +55,8 @@ pub(super) struct HostPrograms {
 impl HostPrograms {
     /// `containers` is the machine's engine, with the path that its containers mount to get the files.
     pub(super) fn new(job: &Job, containers: Option<(Engine, PathBuf)>, stopped: StoppedUnits) -> Self {
-        let observer = Observer { job: job.clone(), containers, stopped, has_stopped_process: false };
+        let no_reload_since = (job.lacks_revoked_file && only_reloads(job)).then(Instant::now);
+        let observer = Observer { job: job.clone(), containers, stopped, has_stopped_process: false, no_reload_since };
         Self {
             health: Watch::start(observer.clone(), None).into(),
             observer,
@@ -98,6 +100,22 @@ impl HostPrograms {
         self.unchanged_since = None;
     }
 
+    /// At boot, units wait for the service's path. Call this before it appears, or they start without a revoked file.
+    pub(super) async fn cancel_pending_starts(&self) -> Result<(), ReloadError> {
+        let Observer { job, stopped, no_reload_since, .. } = &self.observer;
+        // A pidfile does not tell which unit is its own.
+        if no_reload_since.is_some() && hook_units(job).is_empty() {
+            return dependents::hold_bound_units(job, stopped).await;
+        }
+        for unit in hook_units(job) {
+            let lacks_file = job.lacks_revoked_file || matches!(stopped.get(job, unit), Some(StopCause::Revocation(_)));
+            if lacks_file && UnitState::of(unit).await.is_some_and(|state| !state.is_up()) {
+                dependents::stop_with_sockets(job, unit, stopped).await?;
+            }
+        }
+        Ok(())
+    }
+
     pub(super) async fn restore_bound_units(&self) {
         if let Some(files_since) = self.unchanged_since {
             dependents::restore_bound_units(&self.observer.job, &self.observer.stopped, files_since).await;
@@ -120,6 +138,8 @@ impl HostPrograms {
             let cause = if missing.is_empty() { StopCause::Change } else { StopCause::Revocation(missing) };
             stopped.set(job, unit, cause);
         }
+        let skips_reload = !change.revoked.is_empty() && only_reloads(job);
+        self.observer.no_reload_since = self.observer.no_reload_since.or(Some(Instant::now())).filter(|_| skips_reload);
 
         // A process that was already down must not block the value that repairs it. The rollback of the value that has
         // ended it still fails, so that the operator learns of that.
@@ -156,14 +176,15 @@ impl HostPrograms {
 
     async fn reload(&self, job: &Job) -> Result<(), ReloadError> {
         let Some(hook) = &job.run.reload else { return Ok(()) };
-        if self.observer.has_stopped_process && self.observer.lacks_process() {
-            return Ok(());
+        let (stopped, skips_reload) = (&self.observer.stopped, self.observer.no_reload_since.is_some());
+        let is_stopped = self.observer.has_stopped_process && self.observer.lacks_process();
+        if !skips_reload {
+            dependents::release_bound_units(job, stopped).await;
         }
         if let ([], Some(how)) = (hook_units(job), &hook.how) {
-            return reload::notify(how, job).await;
+            return if skips_reload || is_stopped { Ok(()) } else { reload::notify(how, job).await };
         }
 
-        let stopped = &self.observer.stopped;
         let interrupted_hook = self.interrupted_hook.lock().take();
         if let Some(began_at) = interrupted_hook
             && wait_for_earlier_restart(hook.restarted_units(), began_at).await
@@ -224,11 +245,15 @@ impl HostPrograms {
             unit::start("restart", &[sockets.as_slice(), &to_restart].concat(), job).await?;
             dependents::start(job, &to_restart, stopped).await;
         }
-        if !to_reload.is_empty() {
+        if !to_reload.is_empty() && !skips_reload {
             reload::systemctl("reload", &to_reload, job, reload::TIMEOUT).await?;
         }
         Ok(())
     }
+}
+
+fn only_reloads(job: &Job) -> bool {
+    job.run.reload.as_ref().is_some_and(Reload::only_reloads)
 }
 
 /// Returns `false` if the worker's previous run did not get as far as restarting `units`. Otherwise systemd finishes

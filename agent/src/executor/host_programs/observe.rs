@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use serde_json::Value;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use wardroom_api::host_files::short_unit_name;
 use wardroom_api::v1::reload::How;
 use wardroom_engine::{Engine, EngineError};
@@ -39,6 +39,8 @@ pub(super) struct Observer {
     pub(super) stopped: StoppedUnits,
     /// Whether the process of the pidfile was stopped before the change, and so need not run.
     pub(super) has_stopped_process: bool,
+    /// Since when a revoked file is missing. Reloaded without it, a program may crash or ask for no password.
+    pub(super) no_reload_since: Option<Instant>,
 }
 
 impl Observer {
@@ -54,9 +56,17 @@ impl Observer {
         self.pidfile().is_some_and(|path| pidfile_sample(path).phase == Phase::Stopped)
     }
 
+    /// Whether a program of the hook still runs as it did with a revoked file.
+    pub(super) fn has_outdated_program(&self, now: &Observation) -> bool {
+        let Some(since) = self.no_reload_since else { return false };
+        now.programs.iter().any(|(program, sample)| {
+            matches!(program, Program::Unit(_) | Program::Pidfile(_)) && process_age(sample.pid) > Some(since.elapsed())
+        })
+    }
+
     /// Returns `None` if the change has no program to harm. A revocation is never undone, and must not wait for this.
     pub(super) async fn begin_trial(&self, change: &FileChange) -> Option<Trial> {
-        if !change.is_start && !change.revoked.is_empty() {
+        if self.no_reload_since.is_some() || (!change.is_start && !change.revoked.is_empty()) {
             return None;
         }
         let mut before = self.observe(&Observation::default()).await.unwrap_or_default();

@@ -116,7 +116,9 @@ impl Watch {
         note_stop_causes(&self.observer, &self.last).await;
         self.failed_trial.take_if(|(trial, _)| crash.is_none() && !trial.is_still_failing(&self.last));
         let lasting = self.failed_trial.as_ref().map(|(_, failure)| failure.clone());
-        Some(crash.map(ProgramHealth::Failed).or(lasting).unwrap_or_else(|| self.last.health(EVENT_DELAY)))
+        // `Running` would tell the managers that the program can do without the revoked file.
+        let outdated = self.observer.has_outdated_program(&self.last).then_some(ProgramHealth::NotWatched);
+        Some(crash.map(ProgramHealth::Failed).or(lasting).or(outdated).unwrap_or_else(|| self.last.health(EVENT_DELAY)))
     }
 }
 

@@ -109,7 +109,8 @@ pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, se
     let programs: BTreeSet<String> = others.iter().map(|file| remains::describe_readers(inputs.view, file)).collect();
     if !programs.is_empty() {
         let programs = copies::abbreviated_list(&Vec::from_iter(programs));
-        let action = remains::action_for_host_programs(version.number().is_some());
+        let has_other_value = inputs.view.secrets.get(secret_id).is_some_and(|secret| secret.current != 0);
+        let action = remains::action_for_host_programs(has_other_value);
         verdict.note(NoteLevel::Warning, format!("{action} the programs that may still have the value: {programs}"));
     }
     if let Some(secret) = inputs.view.secrets.get(secret_id) {

@@ -132,11 +132,7 @@ fn task_assignment(state: &State, task: &Task) -> v1::TaskAssignment {
         monitor_ms: files_service.map_or(0, |spec| spec.update.monitor_ms),
         loses_revoked_file: files_service.is_some_and(|spec| spec.run.reload.is_some())
             && state.files_being_removed(task).any(|key| state.version_with_value(&key.secret, key.version).is_none()),
-        revoked_targets: state
-            .revoked_grants(&task.service)
-            .filter(|(_, grant)| grant.is_needed && files_service.is_some())
-            .map(|(target, _)| target.clone())
-            .collect(),
+        revoked_targets: files_service.map(|spec| state.revoked_targets(&task.service, spec)).unwrap_or_default(),
         swarm_values: match spec {
             Some(spec) if state.syncs_swarm(task) => wire::assigned_swarm_values(state, &spec.name),
             _ => Vec::new(),

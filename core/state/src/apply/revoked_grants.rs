@@ -18,6 +18,15 @@ impl State {
     pub fn revoked_grants(&self, service: &ServiceId) -> impl Iterator<Item = (&String, &RevokedGrant)> + use<'_> {
         self.services.revoked_grants.get(service).into_iter().flat_map(|grants| &grants.current)
     }
+
+    /// The files that the service's programs still need, but lack with `spec` because of a revocation.
+    pub fn revoked_targets(&self, service: &ServiceId, spec: &ServiceSpec) -> Vec<String> {
+        let lost = self
+            .revoked_grants(service)
+            .filter(|(target, grant)| grant.is_needed && spec.grants.iter().all(|other| other.target != **target));
+        let without_value = spec.grants.iter().filter(|grant| self.granted_version(grant).is_none());
+        lost.map(|(target, _)| target).chain(without_value.map(|grant| &grant.target)).cloned().collect()
+    }
 }
 
 /// Call it before the service loses its grants of `secret`.

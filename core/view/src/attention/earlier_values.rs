@@ -115,9 +115,9 @@ pub(super) fn report_programs_without_task(view: &ClusterView, findings: &mut Fi
     for ((service, secret_id), programs) in programs {
         let (programs, name) = (Vec::from_iter(programs).join("; "), secret_name(view, secret_id));
         let (suffix, value, why) = if has_current_value(view, secret_id) {
-            ("no-task", "an earlier", "the task that gave it the value has ended; stop or restart the program")
+            ("no-task", "an earlier", "its task has ended; if the program uses the secret, stop or restart it")
         } else {
-            ("revoked", "a revoked", "the file is erased, but the program still runs; stop it")
+            ("revoked", "a revoked", "the file is erased; if the program uses the secret, stop it")
         };
         let is_listed = view.secrets.contains_key(secret_id);
         let about = if is_listed { About::Secret(secret_id.to_owned()) } else { About::ALL_SECRETS };

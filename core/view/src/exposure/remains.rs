@@ -33,7 +33,8 @@ pub fn after_revocation(
         let services: BTreeSet<String> = files.iter().map(|file| service_of(&file.task_name).to_owned()).collect();
         let verb = if task_ids.len() == 1 { "has" } else { "have" };
         let has_host_programs = files.iter().any(|file| !can_restart_readers(view, file));
-        let action = if has_host_programs { action_for_host_programs(version.number().is_some()) } else { "restart" };
+        let has_other_value = secret.current != 0 && !version.includes(secret.current);
+        let action = if has_host_programs { action_for_host_programs(has_other_value) } else { "restart" };
         remainders.push(Remainder {
             what: format!("{} {verb} read it", format::count(task_ids.len(), "running program")),
             advice: format!("{action} {} afterwards", list_or_count(services, "service")),

@@ -67,6 +67,7 @@ pub async fn run(arguments: &SecretRevoke, session: &mut Session) -> Result<(), 
         "this cannot be undone: services lose access to the secret"
     };
     let mut plan = Plan::new(format!("Revoke {subject}"), verb, &display_name).with_kind(Kind::Secret).caution(caution);
+    plan.may_stop_services = session.target.capabilities().confirms_erasures;
     plan.revoked.push(PlannedRevocation { secret_id: secret.id.clone(), version });
     if session.shows_plan(Ask::Always)? && session.target.capabilities().confirms_erasures {
         let predicted_error = predict_leftovers(&mut plan, &secret, version, session).await?;

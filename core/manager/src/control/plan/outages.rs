@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_api::{MAY_FAIL, OUTAGE, ProgramHealth};
-use wardroom_state::model::ids::NodeId;
+use wardroom_state::model::ids::{NodeId, SecretId};
 use wardroom_state::model::node::Node;
 use wardroom_state::model::service::{Executor, Mode, Service, ServiceSpec};
 use wardroom_state::model::task::{Task, TaskState};
@@ -16,8 +16,14 @@ use crate::placement::is_node_eligible;
 use crate::reconcile::settled::{has_running_program, is_on_trial};
 use crate::wire;
 
-/// Adds the step that says what the reload hook of `spec` does, and in which order.
-pub(super) fn add_hook_step(plan: &mut Plan, state: &State, service: &Service, spec: &ServiceSpec) {
+/// Adds the step that says what the reload hook of `spec` does, and in which order. `rotated` gets a new value.
+pub(super) fn add_hook_step(
+    plan: &mut Plan,
+    state: &State,
+    service: &Service,
+    spec: &ServiceSpec,
+    rotated: Option<&SecretId>,
+) {
     let proto = wire::spec_to_proto(state, spec);
     let Some(hook) = proto.reload_hook() else { return };
     let mut tasks = live_tasks(state, service);
@@ -41,6 +47,15 @@ pub(super) fn add_hook_step(plan: &mut Plan, state: &State, service: &Service, s
     if !older_nodes.is_empty() {
         let hosts = abbreviate_list(&hostnames(state, &older_nodes));
         let text = format!("a crash of {name} on {hosts} goes unnoticed, and the next machine follows; upgrade first");
+        plan.add_check(CheckLevel::Warn, text);
+    }
+    let mut missing = state.revoked_targets(&service.id, spec);
+    missing.retain(|target| !spec.grants.iter().any(|grant| grant.target == *target && Some(&grant.secret) == rotated));
+    if let Some(target) = missing.first().filter(|_| hook.only_reloads()) {
+        let text = format!(
+            "{name}{MAY_FAIL}with its old values, because it is not reloaded without the revoked {target}; give it a \
+             new one, or restart the program if it is safe without it"
+        );
         plan.add_check(CheckLevel::Warn, text);
     }
     if proto.has_unchecked_hook() {
@@ -75,12 +90,14 @@ pub(super) fn warn_about_outage(
         Mode::Global => task.node.as_ref().is_some_and(|node| nodes.contains(node)),
         Mode::Replicated(replicas) => task.slot <= replicas,
     });
+    // The tasks of a files service on one machine serve the same program.
+    let copies = if spec.run.executor == Executor::Files { nodes_of(&tasks).len() } else { tasks.len() };
     let mut spec = wire::spec_to_proto(state, spec);
     // Every published port is one of its machine, so a task can start first only on a spare node.
     for port in spec.run.iter_mut().flat_map(|run| &mut run.ports) {
         port.on_host = nodes.len() <= tasks.len();
     }
-    if restarts && let Some(text) = spec.outage_warning(tasks.len()) {
+    if restarts && let Some(text) = spec.outage_warning(copies) {
         plan.add_check(CheckLevel::Warn, text);
     }
 }

@@ -1,5 +1,6 @@
 //! Plans the revocation of a secret or of one version.
 
+use wardroom_api::MAY_FAIL;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
 use wardroom_state::model::secret::{Secret, Version, VersionState};
@@ -116,15 +117,12 @@ fn add_service_revocation(
                 format!("unit {unit} stops on {machines}, with any dependent units, until it has the file again");
             plan.add_check(CheckLevel::Warn, text);
         }
-        for unit in hook.reloaded_units() {
-            let text = format!("if unit {unit} cannot reload without the file, it stays down after its next stop");
+        let name = &service.spec.name;
+        if hook.only_reloads() {
+            let text = format!("the programs of {name} are not reloaded, and keep the value until you stop them");
             plan.add_check(CheckLevel::Warn, text);
-        }
-        if hook.restarted_units().is_empty() {
-            let text = format!(
-                "the reload hook of {} runs without the file; unless it checks that, a program may have no password",
-                service.spec.name
-            );
+        } else if hook.restarted_units().is_empty() {
+            let text = format!("{name}{MAY_FAIL}or have no password, unless its reload command checks for the file");
             plan.add_check(CheckLevel::Warn, text);
         }
     }

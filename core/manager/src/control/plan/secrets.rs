@@ -109,7 +109,7 @@ fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secre
     }
     services::add_auto_restart_steps(plan, state, service, &service.spec, &auto_targets);
     if service.spec.grants.iter().any(|grant| grant.secret == secret.id && grant.pinned.is_none()) {
-        outages::add_hook_step(plan, state, service, &service.spec);
+        outages::add_hook_step(plan, state, service, &service.spec, Some(&secret.id));
     }
     outages::warn_about_outage(plan, first_step, state, service, &service.spec);
 }

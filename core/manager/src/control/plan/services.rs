@@ -96,7 +96,7 @@ impl<'a> SpecUpdate<'a> {
         self.add_grant_steps(&mut plan, grant_suffix);
         self.add_replacement_steps(&mut plan);
         if service.spec.run != new_spec.run || service.spec.grants != new_spec.grants {
-            add_hook_step(&mut plan, state, service, new_spec);
+            add_hook_step(&mut plan, state, service, new_spec, None);
         }
         warn_about_outage(&mut plan, 0, state, service, new_spec);
         let (old, new) = (wire::spec_to_proto(state, &service.spec), wire::spec_to_proto(state, new_spec));
