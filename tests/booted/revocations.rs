@@ -35,7 +35,7 @@ pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: 
 
 pub(crate) fn a_reloaded_unit_does_not_return_without_its_revoked_file(m1: &Machine, w1: &Machine) {
     let unit = "[Unit]\nBindsTo=wardroom-files@open.service\nAfter=wardroom-files@open.service
-[Service]\nExecStart=sh -c 'read key </run/wardroom/files/open/open; sleep 9999'
+[Service]\nRestart=always\nExecStart=sh -c 'read key </run/wardroom/files/open/open; sleep 9999'
 ExecStartPre=sh -c 'echo start >>/srv/shared/open.log'
 ExecReload=sh -c 'echo reload >>/srv/shared/open.log'\n[Install]\nWantedBy=multi-user.target\n";
     w1.write("/etc/systemd/system/open.service", unit);
@@ -56,7 +56,9 @@ ExecReload=sh -c 'echo reload >>/srv/shared/open.log'\n[Install]\nWantedBy=multi
     w1.ok("systemctl is-active open");
 
     m1.ok("wardroom secret revoke open --yes");
-    w1.ok("systemctl restart open");
+    w1.ok("systemctl kill -s KILL open");
+    m1.wait_until("wardroom service ls | grep 'open.*stopped'");
+    w1.ok("systemctl start open");
     m1.wait_until("wardroom service ls | grep 'open.*running'");
     assert_eq!(m1.ok(": >open.log; wardroom secret rotate cert --generate 16 --yes >&2; cat open.log"), "reload");
     w1.ok("systemctl disable --now open");

@@ -1,5 +1,6 @@
 //! Decides when to observe host programs: often during a trial, and later only after an exit, a read or a failure.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -8,6 +9,7 @@ use rustix::process::Pid;
 use tokio::time::{Instant, sleep};
 use wardroom_api::ProgramHealth;
 
+use super::dependents::stop_with_sockets;
 use super::health_check::HealthCheck;
 use super::judge::{Observation, Phase, Program, Trial};
 use super::observe::Observer;
@@ -112,13 +114,32 @@ impl Watch {
     async fn check(&mut self) -> Option<ProgramHealth> {
         let now = self.observer.observe(&self.last).await?;
         let crash = now.find_crash(self.first.get_or_insert_with(|| now.clone()), &self.last);
-        self.last = now;
+        let last = std::mem::replace(&mut self.last, now);
         note_stop_causes(&self.observer, &self.last).await;
+        if self.observer.no_reload_since.is_some() && self.health == Some(ProgramHealth::NotWatched) {
+            stop_crashed_units(&self.observer, &last, &self.last).await;
+        }
         self.failed_trial.take_if(|(trial, _)| crash.is_none() && !trial.is_still_failing(&self.last));
         let lasting = self.failed_trial.as_ref().map(|(_, failure)| failure.clone());
         // `Running` would tell the managers that the program can do without the revoked file.
         let outdated = self.observer.has_outdated_program(&self.last).then_some(ProgramHealth::NotWatched);
         Some(crash.map(ProgramHealth::Failed).or(lasting).or(outdated).unwrap_or_else(|| self.last.health(EVENT_DELAY)))
+    }
+}
+
+/// While a revoked file is missing, only an operator may start a unit again, and not its `Restart=`.
+async fn stop_crashed_units(observer: &Observer, last: &Observation, now: &Observation) {
+    let Observer { job, stopped, .. } = observer;
+    for (program, sample) in &now.programs {
+        let Program::Unit(unit) = program else { continue };
+        let was_restarted = last.programs.get(program).is_some_and(|last| sample.restarts > last.restarts);
+        if was_restarted || matches!(sample.phase, Phase::Failed(_)) {
+            // The next change says which files are still missing.
+            stopped.set(job, unit, StopCause::Revocation(BTreeSet::new()));
+            if let Err(error) = stop_with_sockets(job, unit, stopped).await {
+                tracing::warn!(%error, unit, "the unit runs without its revoked file");
+            }
+        }
     }
 }
 
