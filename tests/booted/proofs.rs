@@ -40,7 +40,28 @@ pub(crate) fn a_key_is_retired_once_all_its_units_have_restarted(m1: &Machine) {
     m1.wait_until("wardroom status --all | grep 'an unidentified program on m1 may still use it'");
     m1.ok("wardroom secret revoke key --yes; wardroom secret rm key");
     a_container_has_the_key_of_its_deploy_script_until_it_is_removed(m1);
+    a_servers_reread_does_not_cover_its_workers(m1);
     m1.ok("rm -r /var/lib/wardroom/hooks");
+}
+
+fn a_servers_reread_does_not_cover_its_workers(m1: &Machine) {
+    // Like gunicorn with `preload_app`, it rereads the file and forks a new worker, which gets the first value.
+    let server = format!(
+        "read first <{FILES}/key; mkfifo /run/idle; trap 'kill $!; read later <{FILES}/key' HUP
+         while :; do read _ <>/run/idle & wait; done"
+    );
+    m1.write("/usr/local/bin/server", &server);
+    let unit = "[Service]\nExecStart=sh /usr/local/bin/server\nExecReload=kill -HUP $MAINPID\n";
+    m1.write("/etc/systemd/system/server.service", unit);
+    m1.ok("echo preloaded | wardroom secret create --retire-hook drop --retire-after 0 key -");
+    m1.ok("wardroom service create --name mail --executor files --secret key --update-monitor 2s \
+           --constraint node.hostname==m1 --reload-unit server; systemctl start server");
+    m1.wait_until("wardroom service ls | grep 'mail.*running'");
+    m1.ok("echo ignored | wardroom secret rotate key - --yes");
+    m1.wait_until("wardroom status --all | grep 'server.service on m1 may still use it'");
+    m1.ok("systemctl stop server");
+    m1.wait_until("test -e /var/lib/wardroom/hooks/preloaded.retired");
+    m1.ok("wardroom service rm mail; wardroom secret revoke key --yes; wardroom secret rm key");
 }
 
 fn a_container_has_the_key_of_its_deploy_script_until_it_is_removed(m1: &Machine) {

@@ -1,7 +1,8 @@
 //! Decides who may have a value in memory after a read, and when it is proved that they no longer do.
 //!
 //! There are two proofs: everything that could have inherited the value has ended, or the very process that opened the
-//! old file has opened a newer one, and still runs. The second does not cover the processes that started in between.
+//! old file has opened a newer one, and still runs. The second does not cover the processes that started in between,
+//! nor the forked workers of a unit: their server may have kept the old value for them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::os::unix::fs::MetadataExt;
@@ -77,7 +78,7 @@ impl Holder {
                     all.iter().filter(|(pid, stat)| **pid != reader.pid && stat.started >= in_between.start);
                 !later.any(|(&pid, stat)| {
                     if lineage(pid, &all).any(|ancestor| ancestor == reader.pid) {
-                        in_between.contains(&stat.started)
+                        in_between.contains(&stat.started) || (stat.is_forked && matches!(self.scope, Scope::Unit(_)))
                     } else {
                         self.is_orphan(pid, reader, &all)
                     }
@@ -191,6 +192,12 @@ impl Children {
             [only] if !only.is_forked() => Self::of(only.pid)?.oldest_worker(),
             _ => oldest(self.all.iter().copied().filter(|child| child.is_forked())),
         }
+    }
+
+    /// The id of the youngest worker of nginx, which starts new ones with each reload that it accepts.
+    pub(crate) fn newest_nginx_worker(&self) -> Option<u32> {
+        let workers = self.all.iter().filter(|child| child.is_forked() && child.command() == "nginx");
+        workers.max_by_key(|worker| worker.started).map(|worker| worker.pid)
     }
 
     /// The age of the oldest child that belongs to the server itself: it has started with it, or it is `reader`.

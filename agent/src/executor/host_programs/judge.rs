@@ -62,6 +62,8 @@ pub(super) struct Observation {
     pub(super) oldest_workers: BTreeMap<Program, (u32, Duration)>,
     /// The programs that have child processes, with the age of the oldest one that is a part of the program.
     pub(super) parents: BTreeMap<Program, Option<Duration>>,
+    /// The newest worker of each nginx that the hook names. A signal does not tell whether nginx has accepted it.
+    pub(super) nginx_workers: BTreeMap<Program, u32>,
 }
 
 /// The workers of a program, or for `None` the readers of the files.
@@ -193,14 +195,21 @@ impl Trial {
             let is_running = now.programs.get(program).is_some_and(|sample| sample.phase == Phase::Running);
             is_running && **age >= Some(self.monitor) && !now.parents.contains_key(program)
         });
-        let may_recover =
-            keeps_exiting || childless.is_some() || is_starting || (is_gone && health == ProgramHealth::NotWatched);
+        let unchanged =
+            self.before.nginx_workers.iter().find(|(program, pid)| now.nginx_workers.get(program) == Some(pid));
+        let may_recover = keeps_exiting
+            || childless.is_some()
+            || unchanged.is_some()
+            || is_starting
+            || (is_gone && health == ProgramHealth::NotWatched);
         if may_recover && elapsed < self.time_limit() {
             None
         } else if keeps_exiting {
             Some(ProgramHealth::Failed("the program's processes keep exiting within the monitor time".to_owned()))
         } else if let Some((program, _)) = childless {
             Some(ProgramHealth::Failed(format!("{program} has no workers; if that is normal, add --health-cmd")))
+        } else if let Some((program, _)) = unchanged {
+            Some(ProgramHealth::Failed(format!("{program} has rejected the reload; see nginx's error log")))
         } else if is_gone {
             Some(ProgramHealth::Failed("the program that has read the files has exited".to_owned()))
         } else {
@@ -258,6 +267,14 @@ mod tests {
         assert!(trial(parent(old), |_| alone()).starts_with("20 unit app has no workers"));
         assert_eq!(trial(parent(old), |at| if at < 9 { alone() } else { parent(None) }), "9 healthy");
         assert_eq!(trial(parent(None), |_| alone()), "5 healthy");
+    }
+
+    #[test]
+    fn nginx_must_replace_its_workers() {
+        let nginx = || Program::Unit("nginx".into());
+        let worker = |pid| Observation { nginx_workers: [(nginx(), pid)].into(), ..one(nginx(), Running, 0) };
+        assert!(trial(worker(1), |_| worker(1)).starts_with("20 unit nginx has rejected the reload"));
+        assert_eq!(trial(worker(1), |at| worker(1 + at / 8)), "8 healthy");
     }
 
     #[test]

@@ -74,6 +74,10 @@ impl Observer {
             // The check knows better whether a server without workers is dead, or only slow.
             before.parents.clear();
         }
+        if change.is_start {
+            // It may have started with these files, and then it is not reloaded.
+            before.nginx_workers.clear();
+        }
         let has_hook = self.job.run.reload.is_some();
         if !has_hook && !before.has_running_program() && before.oldest_reader.is_none() {
             return None;
@@ -157,6 +161,9 @@ impl Observer {
         }
         for (program, sample) in &found.programs {
             let Some(children) = Children::of(sample.pid).filter(|children| !children.is_empty()) else { continue };
+            if sample.must_run && !matches!(program, Program::Container(_)) {
+                found.nginx_workers.extend(children.newest_nginx_worker().map(|pid| (program.clone(), pid)));
+            }
             found.oldest_workers.extend(children.oldest_worker().map(|worker| (program.clone(), worker)));
             found.parents.insert(program.clone(), children.oldest_part(readers.oldest.map(|(pid, _)| pid)));
         }

@@ -1,7 +1,6 @@
 //! Predicts the harm that a new secret value can do, for wardroom's services and for those of a Docker Swarm.
 
 use crate::host_files::short_unit_name;
-use crate::v1::reload::How;
 use crate::v1::{Executor, Grant, MountKind, OnChange, Plan, Reload, RestartCondition, RollOrder, ServiceSpec};
 use crate::{MAY_FAIL, OUTAGE, TAKE_OVER_LABEL};
 
@@ -18,9 +17,9 @@ impl ServiceSpec {
 
     /// Whether a new value of the secret only makes a running program reload, through a signal or `systemctl reload`.
     pub fn only_reloads_for(&self, secret_id: &str) -> bool {
-        let is_reload = |hook: &Reload| !hook.reloaded_units().is_empty() || matches!(hook.how, Some(How::Pidfile(_)));
         let mut grants = self.grants.iter().filter(|grant| grant.secret_id == secret_id && grant.pinned == 0);
-        grants.any(|grant| grant.on_change() == OnChange::Signal || self.reload_hook().is_some_and(is_reload))
+        grants
+            .any(|grant| grant.on_change() == OnChange::Signal || self.reload_hook().is_some_and(Reload::only_reloads))
     }
 
     /// A file that a host program other than root can open. It can only while no file is open to all users.
@@ -122,6 +121,7 @@ mod tests {
     use RollOrder::{StartFirst, StopFirst};
 
     use super::*;
+    use crate::v1::reload::How;
     use crate::v1::{Mount, RollSettings, RunSpec};
 
     #[test]

@@ -34,8 +34,8 @@ pub(super) fn add_rotation_warnings(plan: &mut Plan, state: &State, secret: &Sec
     let specs = state.services_with(&secret.id).map(|service| wire::spec_to_proto(state, &service.spec));
     for spec in specs.filter(|spec| spec.only_reloads_for(secret.id.as_str())) {
         let text = format!(
-            "{}{MAY_FAIL}when v{current} is withdrawn, if its program rereads the file but keeps the old value, as \
-             gunicorn with preload_app does; have such a program restarted instead of reloaded",
+            "{}{MAY_FAIL}when v{current} is withdrawn, if its program rereads the file but keeps the old value; \
+             have such a program restarted instead of reloaded",
             spec.name
         );
         plan.add_check(CheckLevel::Warn, text);
