@@ -52,11 +52,12 @@ pub(super) fn suspect_all_workers(transaction: &mut Transaction<'_>, since_ms: i
         .filter(|node| !node.is_in_raft() && !state.is_runner(&node.id) && node.runs_tasks && !node.has_left())
         .map(|node| node.id.clone())
         .collect();
+    let is_held = state.supports(Feature::HELD_FORMER_MANAGERS) && state.outside_held_since_ms().is_some();
     for id in &workers {
-        // If the worker used to be a manager, keep that suspicion. `NotReported` is cleared as soon as the worker lists
-        // its files, but that list says nothing about the manager's state on its disk.
+        // Only `NotReported` protects a worker's newer values. It covers a former manager's disk too, because such a
+        // machine cannot list its files while it has a manager's certificate.
         let suspicion = match suspicion_of(transaction, id) {
-            Some(Suspicion::FormerManager) => Suspicion::FormerManager,
+            Some(Suspicion::FormerManager) if !is_held => Suspicion::FormerManager,
             _ => Suspicion::NotReported,
         };
         add(transaction, id, transaction.hostname(id), since_ms, suspicion);

@@ -108,6 +108,8 @@ impl Feature {
     pub const UNKNOWN_NODES: Self = Self(9);
     /// The state counts the grants that revocations have taken from a files service.
     pub const REVOKED_GRANTS: Self = Self(9);
+    /// A restore waits for the files of a recently demoted manager, as for those of any worker.
+    pub const HELD_FORMER_MANAGERS: Self = Self(9);
 
     pub fn is_in(self, format: impl Into<u32>) -> bool {
         format.into() >= u32::from(self.0)

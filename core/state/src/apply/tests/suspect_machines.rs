@@ -5,7 +5,7 @@ use wardroom_records::node::NodeMessage;
 use crate::command::Command;
 use crate::model::file_record::FileRecordState::{Erased, Present};
 use crate::model::ids::NodeId;
-use crate::model::node::{Certificate, NodeState, Role};
+use crate::model::node::{Certificate, Node, NodeState, Role};
 use crate::model::unconfirmed_copy::{SecretValues, SuspectMachine};
 use crate::testing::{
     self, Script, admit, create, desire_role, inventory, joiner, receipt, receipts, remove_node, rotate, set_role,
@@ -81,6 +81,18 @@ fn after_a_restore_a_worker_is_suspect_until_it_has_only_known_files() {
         script.play(receipts("n1", vec![receipt("t7", "db", 1, Erased)]));
         assert_eq!(suspects(&script), [manager]);
     }
+}
+
+#[test]
+fn a_restore_holds_a_manager_that_was_demoted_just_before_the_backup() {
+    let (mut script, id) = (Script::new().upgraded(9), NodeId::new("m2"));
+    script.play(admit(&Node { runs_tasks: true, ..joiner("m2", "onyx", 7) }, 2));
+    script.play(desire_role("m2", Role::Worker, 0));
+    script.play(set_role("m2", Role::Worker));
+    script.play(Command::ForceNewCluster { node: joiner("m9", "basalt", 4) });
+    assert!(script.state.is_manager_of_old_cluster(&id), "if it still has a manager's certificate");
+    script.play(inventory("m2", vec![receipt("t7", "db", 2, Present)]));
+    assert!(script.state.keeps_newer_values(&id));
 }
 
 #[test]
