@@ -42,7 +42,7 @@ ExecReload=sh -c 'echo reload >>/srv/shared/open.log'\n[Install]\nWantedBy=multi
     w1.ok("systemctl enable open");
     m1.ok("wardroom secret create open --generate 16; wardroom secret create cert --generate 16");
     m1.ok("wardroom service create --name open --executor files --constraint node.hostname==w1 --secret open \
-           --secret cert --reload-unit open --update-monitor 1s");
+           --secret cert --reload-unit open --update-monitor 1s --health-cmd true");
     assert!(m1.ok(": >open.log; wardroom secret revoke open --yes 2>&1").contains("stop the programs"));
     w1.ok("systemctl restart wardroom");
     assert!(m1.ok("wardroom secret rotate cert --generate 16 --yes 2>&1").contains("not reloaded without"));
@@ -58,7 +58,10 @@ ExecReload=sh -c 'echo reload >>/srv/shared/open.log'\n[Install]\nWantedBy=multi
     m1.ok("wardroom secret revoke open --yes");
     w1.ok("systemctl kill -s KILL open");
     m1.wait_until("wardroom service ls | grep 'open.*stopped'");
-    w1.ok("systemctl start open");
+    w1.write("/etc/systemd/system/puller.service", "[Unit]\nWants=open.service\n[Service]\nExecStart=sleep 9999\n");
+    w1.ok("systemctl start puller");
+    m1.wait_until("wardroom service ps --no-trunc open | grep 'was started by puller.service'");
+    w1.ok("! systemctl is-active open && systemctl stop puller && systemctl start open");
     m1.wait_until("wardroom service ls | grep 'open.*running'");
     assert_eq!(m1.ok(": >open.log; wardroom secret rotate cert --generate 16 --yes >&2; cat open.log"), "reload");
     w1.ok("systemctl disable --now open");

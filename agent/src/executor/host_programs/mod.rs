@@ -2,7 +2,8 @@
 //!
 //! `observe` asks systemd, the container engine and the kernel about them. `judge` derives their health from the
 //! answers, and `watch` decides when to ask. `unit_state` reads systemd's properties, and `stopped_units` remembers why
-//! a unit is stopped. `health_check` asks the programs themselves. `dependents` has the units that depend on others.
+//! a unit is stopped. `health_check` asks the programs themselves. `dependents` has the units that depend on others,
+//! and `revoked_units` those that lack a revoked file.
 //!
 //! This file runs the reload hook, for the units that should run.
 
@@ -10,6 +11,7 @@ mod dependents;
 mod health_check;
 mod judge;
 mod observe;
+mod revoked_units;
 mod stopped_units;
 mod unit_state;
 mod watch;

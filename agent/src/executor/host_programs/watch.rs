@@ -1,6 +1,5 @@
 //! Decides when to observe host programs: often during a trial, and later only after an exit, a read or a failure.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -9,10 +8,10 @@ use rustix::process::Pid;
 use tokio::time::{Instant, sleep};
 use wardroom_api::ProgramHealth;
 
-use super::dependents::stop_with_sockets;
 use super::health_check::HealthCheck;
 use super::judge::{Observation, Phase, Program, Trial};
 use super::observe::Observer;
+use super::revoked_units;
 use super::stopped_units::StopCause;
 use super::unit_state::{UnitState, ask_systemd};
 use crate::executor::process::exit_handle;
@@ -32,6 +31,8 @@ pub(super) struct Watch {
     last: Observation,
     health: Option<ProgramHealth>,
     health_check: HealthCheck,
+    /// Whether a program of `last` still runs as it did with a revoked file.
+    is_outdated: bool,
 }
 
 impl Watch {
@@ -39,7 +40,8 @@ impl Watch {
     pub(super) fn start(observer: Observer, trial: Option<Trial>) -> BoxStream<'static, ProgramHealth> {
         let first = trial.as_ref().map(|trial| trial.before.clone());
         let (last, health_check) = (first.clone().unwrap_or_default(), HealthCheck::default());
-        let watch = Self { observer, trial, failed_trial: None, last, first, health: None, health_check };
+        let watch =
+            Self { observer, trial, failed_trial: None, last, first, health: None, health_check, is_outdated: false };
         unfold(watch, async |mut watch| {
             // What a check has said about a program that was stopped is void.
             if matches!(watch.health, None | Some(ProgramHealth::Stopped)) {
@@ -104,7 +106,11 @@ impl Watch {
                 }
             }
             let observed = self.check().await.unwrap_or(ProgramHealth::NotWatched);
-            let health = self.health_check.confirm(observed).await;
+            let health = match self.health_check.confirm(observed).await {
+                // That would tell the managers that the program can do without the revoked file.
+                ProgramHealth::Running if self.is_outdated => ProgramHealth::NotWatched,
+                health => health,
+            };
             if self.health.as_ref() != Some(&health) {
                 return health;
             }
@@ -115,31 +121,12 @@ impl Watch {
         let now = self.observer.observe(&self.last).await?;
         let crash = now.find_crash(self.first.get_or_insert_with(|| now.clone()), &self.last);
         let last = std::mem::replace(&mut self.last, now);
+        let revoked = revoked_units::stop_unasked_starts(&self.observer, &last, &mut self.last, self.is_outdated).await;
+        self.is_outdated = self.observer.has_outdated_program(&self.last);
         note_stop_causes(&self.observer, &self.last).await;
-        if self.observer.no_reload_since.is_some() && self.health == Some(ProgramHealth::NotWatched) {
-            stop_crashed_units(&self.observer, &last, &self.last).await;
-        }
         self.failed_trial.take_if(|(trial, _)| crash.is_none() && !trial.is_still_failing(&self.last));
         let lasting = self.failed_trial.as_ref().map(|(_, failure)| failure.clone());
-        // `Running` would tell the managers that the program can do without the revoked file.
-        let outdated = self.observer.has_outdated_program(&self.last).then_some(ProgramHealth::NotWatched);
-        Some(crash.map(ProgramHealth::Failed).or(lasting).or(outdated).unwrap_or_else(|| self.last.health(EVENT_DELAY)))
-    }
-}
-
-/// While a revoked file is missing, only an operator may start a unit again, and not its `Restart=`.
-async fn stop_crashed_units(observer: &Observer, last: &Observation, now: &Observation) {
-    let Observer { job, stopped, .. } = observer;
-    for (program, sample) in &now.programs {
-        let Program::Unit(unit) = program else { continue };
-        let was_restarted = last.programs.get(program).is_some_and(|last| sample.restarts > last.restarts);
-        if was_restarted || matches!(sample.phase, Phase::Failed(_)) {
-            // The next change says which files are still missing.
-            stopped.set(job, unit, StopCause::Revocation(BTreeSet::new()));
-            if let Err(error) = stop_with_sockets(job, unit, stopped).await {
-                tracing::warn!(%error, unit, "the unit runs without its revoked file");
-            }
-        }
+        Some(revoked.or(crash).map(ProgramHealth::Failed).or(lasting).unwrap_or_else(|| self.last.health(EVENT_DELAY)))
     }
 }
 
@@ -167,7 +154,7 @@ async fn note_stop_causes(observer: &Observer, last: &Observation) {
     }
 }
 
-/// Waits until a running program exits or, if none runs, until a file is read.
+/// Waits until a running program exits or, if none runs, until a file is read or a revoked unit starts.
 async fn wait_for_event(observer: &Observer, last: &Observation, health: &ProgramHealth) {
     let programs = last.programs.values().map(|sample| sample.pid);
     let pids = programs.chain(last.oldest_reader.map(|(pid, _)| pid));
@@ -178,6 +165,7 @@ async fn wait_for_event(observer: &Observer, last: &Observation, health: &Progra
         biased;
         Some(()) = exits.next() => {}
         () = observer.job.reads.wait_for_read(), if awaits_reader => {}
+        () = revoked_units::wait_for_start(observer, last) => {}
     }
 }
 
