@@ -5,7 +5,7 @@ use std::time::Duration;
 use futures_util::StreamExt;
 use futures_util::stream::{BoxStream, FuturesUnordered, unfold};
 use rustix::process::Pid;
-use tokio::time::{Instant, sleep};
+use tokio::time::{Instant, sleep, timeout};
 use wardroom_api::ProgramHealth;
 
 use super::health_check::HealthCheck;
@@ -94,15 +94,19 @@ impl Watch {
             if let Some(health) = &self.health {
                 let event = async {
                     if health.is_failure() {
-                        return sleep(FAILURE_INTERVAL).await;
+                        let start = revoked_units::wait_for_start(&self.observer, &self.last);
+                        if timeout(FAILURE_INTERVAL, start).await.is_err() {
+                            return;
+                        }
+                    } else {
+                        wait_for_event(&self.observer, &self.last, health).await;
                     }
-                    wait_for_event(&self.observer, &self.last, health).await;
                     sleep(EVENT_DELAY).await;
                 };
                 tokio::select! {
                     biased;
                     () = event => {}
-                    () = self.health_check.next_result(), if *health != ProgramHealth::Stopped => {}
+                    () = self.health_check.next_result(), if self.last.health(EVENT_DELAY) != ProgramHealth::Stopped => {}
                 }
             }
             let observed = self.check().await.unwrap_or(ProgramHealth::NotWatched);
