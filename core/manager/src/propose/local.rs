@@ -119,7 +119,10 @@ fn frees_space(command: &Command) -> bool {
         | Command::EraseOld { .. }
         | Command::RemoveService { .. }
         | Command::RemoveNode { .. }
-        | Command::ChangeTasks { .. } => true,
+        | Command::ChangeTasks { .. }
+        // Since tasks keep changing, a rotation must be able to roll back.
+        | Command::AdvanceRotation { .. }
+        | Command::SteerRotation { .. } => true,
         Command::All(commands) => commands.iter().all(frees_space),
         _ => false,
     }
@@ -423,7 +426,8 @@ pub(crate) enum LeaderReply {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_state::model::ids::{NodeId, SecretId};
+    use wardroom_state::model::ids::{NodeId, RotationId, SecretId};
+    use wardroom_state::model::rotation::RotationPhase;
 
     use super::*;
 
@@ -438,7 +442,9 @@ mod tests {
         let destroy = Command::DestroyVersions { secret: secret.clone(), versions: vec![1], why: String::new() };
         let remove = Command::RemoveSecret { secret };
         let left = DiskSpace::Remaining(RESERVED_FOR_SMALL_ENTRIES as u64 + 100);
-        for command in [&revoke, &shred, &remove, &Command::All(vec![destroy.clone(), remove.clone()])] {
+        let (rotation, phase) = (RotationId::new("r"), RotationPhase::RollingBack);
+        let roll_back = Command::AdvanceRotation { rotation, phase, progress: Vec::new(), message: String::new() };
+        for command in [&revoke, &shred, &remove, &roll_back, &Command::All(vec![destroy.clone(), remove.clone()])] {
             assert!(may_use_last_space(left, command, 100));
             assert!(!may_use_last_space(left, command, 101), "the rest is for elections");
         }
