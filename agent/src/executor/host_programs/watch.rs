@@ -103,10 +103,11 @@ impl Watch {
                     }
                     sleep(EVENT_DELAY).await;
                 };
+                let is_stopped = self.last.health(EVENT_DELAY) == ProgramHealth::Stopped;
                 tokio::select! {
                     biased;
                     () = event => {}
-                    () = self.health_check.next_result(), if self.last.health(EVENT_DELAY) != ProgramHealth::Stopped => {}
+                    () = self.health_check.next_result(), if !is_stopped => {}
                 }
             }
             let observed = self.check().await.unwrap_or(ProgramHealth::NotWatched);
