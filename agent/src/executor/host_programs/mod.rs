@@ -57,6 +57,7 @@ pub(super) struct HostPrograms {
 impl HostPrograms {
     /// `containers` is the machine's engine, with the path that its containers mount to get the files.
     pub(super) fn new(job: &Job, containers: Option<(Engine, PathBuf)>, stopped: StoppedUnits) -> Self {
+        stopped.note_task(job);
         let no_reload_since = (job.lacks_revoked_file && only_reloads(job)).then(Instant::now);
         let observer = Observer { job: job.clone(), containers, stopped, has_stopped_process: false, no_reload_since };
         Self {

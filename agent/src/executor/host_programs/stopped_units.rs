@@ -2,12 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use wardroom_api::host_files::short_unit_name;
 
+use crate::assignments::ServiceInfo;
 use crate::executor::Job;
 
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -33,13 +34,21 @@ impl StopCause {
 #[derive(Clone, Default)]
 pub(crate) struct StoppedUnits {
     causes: Arc<Mutex<BTreeMap<String, StopCause>>>,
+    /// The services that have a task here. The causes of the others may be those of a removed service.
+    services: Arc<Mutex<Vec<Weak<ServiceInfo>>>>,
     path: Option<PathBuf>,
 }
 
 impl StoppedUnits {
     pub(crate) fn load(path: Option<PathBuf>) -> Self {
         let saved = path.as_ref().and_then(|path| serde_json::from_slice(&std::fs::read(path).ok()?).ok());
-        Self { causes: Arc::new(Mutex::new(saved.unwrap_or_default())), path }
+        Self { causes: Arc::new(Mutex::new(saved.unwrap_or_default())), services: Arc::default(), path }
+    }
+
+    pub(super) fn note_task(&self, job: &Job) {
+        let mut services = self.services.lock();
+        services.retain(|service| service.strong_count() > 0);
+        services.push(Arc::downgrade(&job.service));
     }
 
     pub(super) fn get(&self, job: &Job, unit: &str) -> Option<StopCause> {
@@ -47,7 +56,10 @@ impl StoppedUnits {
     }
 
     pub(super) fn stays_stopped(&self, job: &Job, unit: &str) -> bool {
+        let services: Vec<_> = self.services.lock().iter().filter_map(Weak::upgrade).collect();
+        let is_revoked = |id| matches!(self.causes.lock().get(&format!("{id}/{unit}")), Some(StopCause::Revocation(_)));
         self.get(job, unit).is_some_and(|cause| cause != StopCause::Change)
+            || services.iter().any(|service| is_revoked(&service.id))
     }
 
     pub(super) fn add_dependent(&self, job: &Job, unit: &str, dependent: &str) {
