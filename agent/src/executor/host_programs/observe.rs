@@ -66,7 +66,9 @@ impl Observer {
 
     /// Returns `None` if the change has no program to harm. A revocation is never undone, and must not wait for this.
     pub(super) async fn begin_trial(&self, change: &FileChange) -> Option<Trial> {
-        if self.no_reload_since.is_some() || (!change.is_start && !change.revoked.is_empty()) {
+        // A trial would accept a unit that another one pulls in at boot, without its revoked file.
+        let is_held = !change.revoked.is_empty() && (!change.is_start || !hook_units(&self.job).is_empty());
+        if self.no_reload_since.is_some() || is_held {
             return None;
         }
         let mut before = self.observe(&Observation::default()).await.unwrap_or_default();

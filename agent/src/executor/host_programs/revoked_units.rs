@@ -47,7 +47,8 @@ pub(super) async fn stop_unasked_starts(
     let Observer { job, stopped, .. } = observer;
     let mut report = None;
     for (program, sample) in now.programs.iter_mut().filter(|(_, sample)| sample.phase != Phase::Stopped) {
-        let (Program::Unit(unit), Some(before)) = (program, last.programs.get(program)) else { continue };
+        let Program::Unit(unit) = program else { continue };
+        let before = last.programs.get(program).cloned().unwrap_or_default();
         let cause = if had_value && (sample.restarts > before.restarts || matches!(sample.phase, Phase::Failed(_))) {
             // The next change says which files are still missing.
             stopped.set(job, unit, StopCause::Revocation(BTreeSet::new()));
