@@ -11,7 +11,8 @@ pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: 
            --secret source=moved,uid=33,mode=0400 --restart-unit moved --update-monitor 1s");
     m1.ok("wardroom secret revoke moved --yes");
     m1.ok("wardroom service update --constraint-rm node.hostname==m1 --constraint-add node.hostname==w1 moved");
-    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive");
+    assert_eq!(w1.ok("! systemctl start moved && systemctl show -P ActiveState moved"), "inactive");
+    assert_eq!(m1.ok("systemctl show -P DropInPaths moved"), "", "the guard has left with the task");
     m1.ok("wardroom service update --secret-add source=spare,target=other moved");
     assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "another file does not replace it");
     let grant_again =
@@ -51,17 +52,21 @@ ExecReload=sh -c 'echo reload >>/srv/shared/open.log'\n[Install]\nWantedBy=multi
         "systemctl is-active open; systemctl stop wardroom; systemctl start --no-block open; systemctl start wardroom",
     );
     m1.wait_until("wardroom service ls | grep 'open.*stopped'");
+    w1.ok("! systemctl start open");
     assert_eq!(w1.ok("systemctl show -P ActiveState open; cat open.log"), "inactive");
     m1.ok("wardroom secret rotate open --generate 16 --yes; wardroom service update --secret-add open open");
     w1.ok("systemctl is-active open");
 
     m1.ok("wardroom secret revoke open --yes");
-    w1.ok("systemctl kill -s KILL open");
-    m1.wait_until("wardroom service ls | grep 'open.*stopped'");
+    w1.ok(": >open.log; systemctl kill -s KILL open");
+    m1.wait_until("wardroom service ps --no-trunc open | grep 'unit open has failed'");
     w1.write("/etc/systemd/system/puller.service", "[Unit]\nWants=open.service\n[Service]\nExecStart=sleep 9999\n");
-    w1.ok("systemctl start puller");
-    m1.wait_until("wardroom service ps --no-trunc open | grep 'was started by puller.service'");
-    w1.ok("! systemctl is-active open && systemctl stop puller && systemctl start open");
+    w1.ok("systemctl start puller; systemctl stop puller; ! systemctl restart open && test ! -s open.log");
+    m1.ok("wardroom secret rotate open --generate 16 --yes; wardroom service update --secret-add open open");
+    assert_eq!(w1.ok("systemctl is-active open; systemctl show -P Restart open"), "active\nalways");
+
+    m1.ok("wardroom secret revoke open --yes");
+    w1.ok("rm /run/systemd/system/open.service.d/wardroom-*.conf; systemctl daemon-reload; systemctl restart open");
     m1.wait_until("wardroom service ls | grep 'open.*running'");
     assert_eq!(m1.ok(": >open.log; wardroom secret rotate cert --generate 16 --yes >&2; cat open.log"), "reload");
     w1.ok("systemctl disable --now open");
@@ -79,6 +84,7 @@ ExecStart=sh -c 'trap \"\" HUP; exec sleep 9999'\nExecStartPost=sh -c 'echo $MAI
     w1.ok("systemctl start pid");
     m1.wait_until("wardroom service ls | grep 'pid.*running'");
     m1.ok("wardroom secret revoke pid --yes");
+    w1.ok("! systemctl restart pid");
     w1.ok("systemctl stop wardroom; systemctl start --no-block pid; systemctl start wardroom");
     m1.wait_until("wardroom service ls | grep 'pid.*stopped'");
     assert_eq!(w1.ok("systemctl show -P ActiveState pid"), "inactive");

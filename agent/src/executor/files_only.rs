@@ -133,7 +133,7 @@ impl FilesOnly {
     fn programs(&self, job: &Job) -> HostPrograms {
         let engine = self.engine.as_ref().and_then(LocalEngine::client);
         let path = self.service_paths_for(job).map(|paths| paths.base_dir().join(&job.service.name));
-        HostPrograms::new(job, engine.zip(path), self.stopped_units.clone())
+        HostPrograms::new(job, path, engine, self.stopped_units.clone())
     }
 
     /// Returns the registry of stable per-service paths, if this task should get such a path. The temporary task of a
@@ -282,6 +282,7 @@ impl Running for FilesTask {
             let error = error.to_string();
             tracing::error!(task = %self.job.task, error, "a unit still runs with its copies of secrets");
         }
+        self.programs.remove_guards().await;
         self.programs.expect_other_files();
         if let Some(successor_dir) = self.release_path() {
             notify_of_new_task(&self.programs, &Job { secrets_dir: successor_dir, ..self.job.clone() }).await;

@@ -64,8 +64,8 @@ pub struct Job {
     /// their reads are not mistaken for reads by the task's program.
     pub reads: Arc<TaskReads>,
     pub credentials: RegistryCredentials,
-    /// Whether the task starts without a file that a revocation has taken from its service.
-    pub lacks_revoked_file: bool,
+    /// The files that the task starts without, because a revocation has taken them from its service.
+    pub revoked_targets: BTreeSet<String>,
     /// The executor sends progress messages for users here while it prepares the task, such as `pulling image nginx`.
     pub progress: Arc<watch::Sender<String>>,
 }

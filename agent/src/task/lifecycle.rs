@@ -181,7 +181,7 @@ impl TaskRunner {
             service: Arc::clone(&task.service),
             run,
             credentials: RegistryCredentials(credentials),
-            lacks_revoked_file: !task.revoked_targets.is_empty(),
+            revoked_targets: task.revoked_targets.iter().cloned().collect(),
             progress: Arc::default(),
             secrets_dir: shared.files.directory(&task.id),
             secrets_root: shared.files.secrets_root(),

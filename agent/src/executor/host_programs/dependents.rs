@@ -80,7 +80,7 @@ pub(super) async fn start(job: &Job, units: &[String], stopped: &StoppedUnits) {
     start_unless_revoked(job, units.iter().flat_map(|unit| stopped.dependents(job, unit)).collect(), stopped).await;
 }
 
-fn files_unit(job: &Job) -> String {
+pub(super) fn files_unit(job: &Job) -> String {
     format!("wardroom-files@{}.service", job.service.name)
 }
 

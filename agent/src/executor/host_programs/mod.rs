@@ -3,7 +3,7 @@
 //! `observe` asks systemd, the container engine and the kernel about them. `judge` derives their health from the
 //! answers, and `watch` decides when to ask. `unit_state` reads systemd's properties, and `stopped_units` remembers why
 //! a unit is stopped. `health_check` asks the programs themselves. `dependents` has the units that depend on others,
-//! and `revoked_units` those that lack a revoked file.
+//! and `start_guard` keeps units from starting without a revoked file.
 //!
 //! This file runs the reload hook, for the units that should run.
 
@@ -11,7 +11,7 @@ mod dependents;
 mod health_check;
 mod judge;
 mod observe;
-mod revoked_units;
+mod start_guard;
 mod stopped_units;
 mod unit_state;
 mod watch;
@@ -39,6 +39,8 @@ use super::{FileChange, Job, unit};
 
 pub(super) struct HostPrograms {
     observer: Observer,
+    /// The service's path, at which programs find the files.
+    path: Option<PathBuf>,
     /// The mutex is never locked. It only lets a reference to this struct be held across an `await`.
     health: Mutex<BoxStream<'static, ProgramHealth>>,
     /// What the last trial has expected.
@@ -55,14 +57,15 @@ pub(super) struct HostPrograms {
 }
 
 impl HostPrograms {
-    /// `containers` is the machine's engine, with the path that its containers mount to get the files.
-    pub(super) fn new(job: &Job, containers: Option<(Engine, PathBuf)>, stopped: StoppedUnits) -> Self {
+    pub(super) fn new(job: &Job, path: Option<PathBuf>, engine: Option<Engine>, stopped: StoppedUnits) -> Self {
         stopped.note_task(job);
-        let no_reload_since = (job.lacks_revoked_file && only_reloads(job)).then(Instant::now);
+        let no_reload_since = (!job.revoked_targets.is_empty() && only_reloads(job)).then(Instant::now);
+        let containers = engine.zip(path.clone());
         let observer = Observer { job: job.clone(), containers, stopped, has_stopped_process: false, no_reload_since };
         Self {
             health: Watch::start(observer.clone(), None).into(),
             observer,
+            path,
             lasting_groups: BTreeSet::new(),
             hook_ended_at: Instant::now().into(),
             unchanged_since: Some(MonotonicTime::now()),
@@ -106,17 +109,34 @@ impl HostPrograms {
     /// At boot, units wait for the service's path. Call this before it appears, or they start without a revoked file.
     pub(super) async fn cancel_pending_starts(&self) -> Result<(), ReloadError> {
         let Observer { job, stopped, no_reload_since, .. } = &self.observer;
+        let mut missing = job.revoked_targets.clone();
+        for unit in hook_units(job) {
+            if let Some(StopCause::Revocation(mut targets)) = stopped.get(job, unit) {
+                missing.append(&mut targets);
+            }
+        }
+        self.guard_against(&missing).await;
         // A pidfile does not tell which unit is its own.
         if no_reload_since.is_some() && hook_units(job).is_empty() {
             return dependents::hold_bound_units(job, stopped).await;
         }
         for unit in hook_units(job) {
-            let lacks_file = job.lacks_revoked_file || matches!(stopped.get(job, unit), Some(StopCause::Revocation(_)));
-            if lacks_file && UnitState::of(unit).await.is_some_and(|state| !state.is_up()) {
+            if !missing.is_empty() && UnitState::of(unit).await.is_some_and(|state| !state.is_up()) {
                 dependents::stop_with_sockets(job, unit, stopped).await?;
             }
         }
         Ok(())
+    }
+
+    async fn guard_against(&self, missing: &BTreeSet<String>) {
+        if let Some(path) = &self.path {
+            start_guard::add(&self.observer.job, path, missing).await;
+        }
+    }
+
+    /// Call it when the task ends.
+    pub(super) async fn remove_guards(&self) {
+        start_guard::remove(&self.observer.job).await;
     }
 
     pub(super) async fn restore_bound_units(&self) {
@@ -141,6 +161,7 @@ impl HostPrograms {
             let cause = if missing.is_empty() { StopCause::Change } else { StopCause::Revocation(missing) };
             stopped.set(job, unit, cause);
         }
+        self.guard_against(&change.revoked).await;
         let skips_reload = !change.revoked.is_empty() && only_reloads(job);
         self.observer.no_reload_since = self.observer.no_reload_since.or(Some(Instant::now())).filter(|_| skips_reload);
 
@@ -181,6 +202,7 @@ impl HostPrograms {
         let Some(hook) = &job.run.reload else { return Ok(()) };
         let (stopped, skips_reload) = (&self.observer.stopped, self.observer.no_reload_since.is_some());
         let is_stopped = self.observer.has_stopped_process && self.observer.lacks_process();
+        start_guard::release(job).await;
         if !skips_reload {
             dependents::release_bound_units(job, stopped).await;
         }

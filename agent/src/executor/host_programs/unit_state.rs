@@ -113,18 +113,6 @@ impl UnitState {
         self.get("UnitFileState") == "enabled"
     }
 
-    /// Names a service that has started together with this unit, and depends on it.
-    pub(super) async fn pulled_in_by(&self) -> Option<String> {
-        let since = MonotonicTime(self.started_at().0.saturating_sub(Duration::from_secs(2)));
-        let dependents = ["WantedBy", "RequiredBy", "BoundBy"].map(|relation| self.get(relation)).join(" ");
-        for name in dependents.split_whitespace().filter(|name| name.ends_with(".service")) {
-            if Self::of(name).await.is_some_and(|state| state.is_in_transition() || state.started_at() > since) {
-                return Some(name.to_owned());
-            }
-        }
-        None
-    }
-
     /// Whether systemd would start the unit at boot, as soon as its files are there.
     pub(super) fn starts_with_files(&self) -> bool {
         self.get("BindsTo").contains("wardroom-files@") && self.is_enabled()
@@ -166,6 +154,9 @@ impl UnitState {
         let may_end = self.is_job() || !self.get("TriggeredBy").is_empty();
         if self.get("ActiveState") != "inactive" || !self.is_enabled() || may_end {
             return None;
+        }
+        if self.get("AssertResult") == "no" && self.get("AssertTimestampMonotonic") != "0" {
+            return Some(Phase::Failed("was not started, because an assertion has failed; see its status".to_owned()));
         }
         if !self.shows_requested_stop() && self.number("ExecMainCode") != 0 {
             return Some(Phase::Failed("has exited by itself".to_owned()));

@@ -1,5 +1,6 @@
 //! Decides when to observe host programs: often during a trial, and later only after an exit, a read or a failure.
 
+use std::path::Path;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -11,7 +12,6 @@ use wardroom_api::ProgramHealth;
 use super::health_check::HealthCheck;
 use super::judge::{Observation, Phase, Program, Trial};
 use super::observe::Observer;
-use super::revoked_units;
 use super::stopped_units::StopCause;
 use super::unit_state::{UnitState, ask_systemd};
 use crate::executor::process::exit_handle;
@@ -94,7 +94,7 @@ impl Watch {
             if let Some(health) = &self.health {
                 let event = async {
                     if health.is_failure() {
-                        let start = revoked_units::wait_for_start(&self.observer, &self.last);
+                        let start = wait_for_start(&self.observer, &self.last);
                         if timeout(FAILURE_INTERVAL, start).await.is_err() {
                             return;
                         }
@@ -125,13 +125,12 @@ impl Watch {
     async fn check(&mut self) -> Option<ProgramHealth> {
         let now = self.observer.observe(&self.last).await?;
         let crash = now.find_crash(self.first.get_or_insert_with(|| now.clone()), &self.last);
-        let last = std::mem::replace(&mut self.last, now);
-        let revoked = revoked_units::stop_unasked_starts(&self.observer, &last, &mut self.last, self.is_outdated).await;
+        self.last = now;
         self.is_outdated = self.observer.has_outdated_program(&self.last);
         note_stop_causes(&self.observer, &self.last).await;
         self.failed_trial.take_if(|(trial, _)| crash.is_none() && !trial.is_still_failing(&self.last));
         let lasting = self.failed_trial.as_ref().map(|(_, failure)| failure.clone());
-        Some(revoked.or(crash).map(ProgramHealth::Failed).or(lasting).unwrap_or_else(|| self.last.health(EVENT_DELAY)))
+        Some(crash.map(ProgramHealth::Failed).or(lasting).unwrap_or_else(|| self.last.health(EVENT_DELAY)))
     }
 }
 
@@ -170,7 +169,27 @@ async fn wait_for_event(observer: &Observer, last: &Observation, health: &Progra
         biased;
         Some(()) = exits.next() => {}
         () = observer.job.reads.wait_for_read(), if awaits_reader => {}
-        () = revoked_units::wait_for_start(observer, last) => {}
+        () = wait_for_start(observer, last) => {}
+    }
+}
+
+/// Waits until an operator has started a revoked unit. That needs polling, because it may have no file left to read.
+async fn wait_for_start(observer: &Observer, last: &Observation) {
+    let mut links = Vec::new();
+    for (program, sample) in &last.programs {
+        if let Program::Unit(unit) = program
+            && sample.phase == Phase::Stopped
+            && matches!(observer.stopped.get(&observer.job, unit), Some(StopCause::Revocation(_)))
+            && let Some(state) = UnitState::of(unit).await
+        {
+            links.push(format!("/run/systemd/units/invocation:{}", state.get("Id")));
+        }
+    }
+    if links.is_empty() {
+        return std::future::pending().await;
+    }
+    while !links.iter().any(|link| Path::new(link).is_symlink()) {
+        sleep(Duration::from_millis(500)).await;
     }
 }
 

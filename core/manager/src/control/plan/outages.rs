@@ -42,10 +42,7 @@ pub(super) fn add_hook_step(
         );
         plan.add_check(CheckLevel::Warn, text);
     }
-    let mut older_nodes = nodes_of(&tasks);
-    older_nodes.retain(|id| cannot_watch_programs(state, id));
-    if !older_nodes.is_empty() {
-        let hosts = abbreviate_list(&hostnames(state, &older_nodes));
+    if let Some(hosts) = older_workers(state, &tasks) {
         let text = format!("a crash of {name} on {hosts} goes unnoticed, and the next machine follows; upgrade first");
         plan.add_check(CheckLevel::Warn, text);
     }
@@ -54,7 +51,7 @@ pub(super) fn add_hook_step(
     if let Some(target) = missing.first().filter(|_| hook.only_reloads()) {
         let text = format!(
             "{name}{MAY_FAIL}with its old values, because it is not reloaded without the revoked {target}; give it a \
-             new one, or restart the program if it is safe without it"
+             new one, or see `wardroom help machines` to do without it"
         );
         plan.add_check(CheckLevel::Warn, text);
     }
@@ -132,6 +129,13 @@ fn serving_tasks<'a>(state: &'a State, service: &Service) -> Vec<&'a Task> {
         tasks.retain(|task| has_running_program(state, task) || is_on_trial(state, task) || is_unknown(task));
     }
     tasks
+}
+
+/// Names the machines of `tasks` whose release knows nothing of their programs.
+pub(super) fn older_workers(state: &State, tasks: &[&Task]) -> Option<String> {
+    let mut nodes = nodes_of(tasks);
+    nodes.retain(|id| cannot_watch_programs(state, id));
+    (!nodes.is_empty()).then(|| abbreviate_list(&hostnames(state, &nodes)))
 }
 
 fn cannot_watch_programs(state: &State, id: &NodeId) -> bool {

@@ -8,6 +8,7 @@ use wardroom_state::model::service::Service;
 use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::cluster::Managers;
+use crate::control::plan::outages::older_workers;
 use crate::control::plan::secrets::services_with_files;
 use crate::control::plan::{
     Health, Plan, WorkersWithValue, counted, credentials, live_tasks, secret_fingerprint_inputs, swarms,
@@ -90,12 +91,11 @@ fn add_service_revocation(
     requested_version: Option<u32>,
     versions: &[&Version],
 ) {
-    let affected_tasks = live_tasks(state, service)
-        .iter()
-        .filter(|task| {
-            task.files.iter().any(|file| file.secret == secret.id && contains_version(versions, file.version))
-        })
-        .count();
+    let mut tasks = live_tasks(state, service);
+    tasks.retain(|task| {
+        task.files.iter().any(|file| file.secret == secret.id && contains_version(versions, file.version))
+    });
+    let affected_tasks = tasks.len();
     let subject = format!("service {}", service.spec.name);
     let effect = if service.spec.run.executor.is_swarm() {
         "it is no longer synced".to_owned()
@@ -118,6 +118,13 @@ fn add_service_revocation(
             plan.add_check(CheckLevel::Warn, text);
         }
         let name = &service.spec.name;
+        if let Some(hosts) = older_workers(state, &tasks) {
+            let text = format!(
+                "{name}{MAY_FAIL}or have no password on {hosts}, because an older release runs the reload hook without \
+                 the file; stop the program there"
+            );
+            plan.add_check(CheckLevel::Warn, text);
+        }
         if hook.only_reloads() {
             let text = format!("the programs of {name} are not reloaded, and keep the value until you stop them");
             plan.add_check(CheckLevel::Warn, text);
