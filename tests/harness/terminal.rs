@@ -130,7 +130,7 @@ impl Terminal {
     pub fn confirm_with_name(&mut self, name: &str, text: &str) {
         self.type_name(name);
         self.keys("\r");
-        let is_answer = |screen: &str| screen.contains(text) || screen.contains("then press the key again");
+        let is_answer = |screen: &str| screen.contains(text) || screen.contains("press the key again");
         for _ in 0..20 {
             if self.until(text, is_answer).contains(text) {
                 return;
