@@ -69,4 +69,8 @@ fn a_paused_node_receives_no_new_tasks() {
         let tasks = manager.ask(&["service", "ps", "nowhere"])?.to_string();
         tasks.contains("no suitable node").then_some(())
     });
+    let create = ["service", "create", "--name", "all", "--mode", "global", "--executor", "files", "--secret", "db"];
+    manager.run(&create).ok();
+    let mistyped = manager.run(&["service", "update", "--constraint-add", "node.labels.zone==west", "all"]);
+    assert!(mistyped.code != 0 && mistyped.err.contains("all is down while no ready node"), "{}", mistyped.err);
 }

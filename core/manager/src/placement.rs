@@ -162,7 +162,7 @@ const DETAILS_MAX: usize = 3;
 /// Clients create the services of a stack one by one. After one is created, the others are expected within this time.
 pub(crate) const STACK_DEPLOY_MS: i64 = 5_000;
 
-fn accepts_new_tasks(node: &Node) -> bool {
+pub(crate) fn accepts_new_tasks(node: &Node) -> bool {
     node.runs_tasks && node.state == NodeState::Ready && node.availability == Availability::Active
 }
 

@@ -145,8 +145,9 @@ impl ServiceContext<'_> {
             tasks_by_node.insert((GLOBAL_SLOT, &node.id), Vec::new());
         }
         for &task in self.tasks {
-            // A node that accepts no new tasks may still keep the task that it has.
-            let is_still_active = format::is_active(task) && !members::is_task_unreachable(self.view, task);
+            // A node that accepts no new tasks may still keep the task that it has, unless it fails the constraints.
+            let may_stay = self.view.nodes.get(&task.node_id).is_none_or(|node| meets_constraints(self.spec, node));
+            let is_still_active = may_stay && format::is_active(task) && !members::is_task_unreachable(self.view, task);
             if is_still_active || tasks_by_node.contains_key(&(GLOBAL_SLOT, task.node_id.as_str())) {
                 tasks_by_node.entry((task.slot, &task.node_id)).or_default().push(task);
             }
@@ -488,8 +489,12 @@ fn eligible_nodes<'a>(view: &'a ClusterView, spec: &'a ServiceSpec) -> impl Iter
         can_run_service
             && node.state() == NodeState::Ready
             && node.availability() == Availability::Active
-            && spec.constraints.iter().all(|constraint| meets_constraint(constraint, node))
+            && meets_constraints(spec, node)
     })
+}
+
+fn meets_constraints(spec: &ServiceSpec, node: &v1::Node) -> bool {
+    spec.constraints.iter().all(|constraint| meets_constraint(constraint, node))
 }
 
 /// Whether the node meets a constraint such as `node.role==worker` or `node.labels.zone!=us-*`. A constraint that this

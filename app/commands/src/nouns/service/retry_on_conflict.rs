@@ -49,7 +49,11 @@ pub async fn update_with_retry(
         let plan = make_plan(&service, &grants).with_kind(Kind::Service);
         let takes_over =
             spec.take_over_warning().is_some() && service.spec.as_ref().is_some_and(|old| old.run != spec.run);
-        let warnings = service.spec.as_ref().map(|old| spec.update_warnings(old)).unwrap_or_default();
+        let mut warnings = service.spec.as_ref().map(|old| spec.update_warnings(old)).unwrap_or_default();
+        if service.spec.as_ref().is_some_and(|old| old.constraints != spec.constraints) {
+            warnings
+                .extend(session.leader_plan(&message, Kind::Service, reference).await.unwrap_or_default().outages());
+        }
         let ask = Ask::on_terminal_if(takes_over || !warnings.is_empty());
         // That an update replaces tasks is expected, but not that it restarts a program of the host.
         let may_stop_services = spec.reload_hook().is_some_and(v1::Reload::restarts);

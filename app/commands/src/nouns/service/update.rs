@@ -171,8 +171,9 @@ pub async fn roll_back(rollback: &ServiceRollback, session: &mut Session) -> Res
         Plan::new(format!("Roll {name} back to its previous settings"), "roll it back", name).with_kind(Kind::Service);
     let hook = before.previous_spec.as_ref().and_then(v1::ServiceSpec::reload_hook);
     let specs = before.previous_spec.iter().zip(&before.spec);
+    let may_move = specs.clone().any(|(previous, current)| previous.constraints != current.constraints);
     let warnings = specs.flat_map(|(previous, current)| previous.update_warnings(current)).collect();
-    let plan = Plan { may_stop_services: hook.is_some_and(v1::Reload::restarts), warnings, ..plan };
+    let plan = Plan { may_stop_services: may_move || hook.is_some_and(v1::Reload::restarts), warnings, ..plan };
     if !session.approve_request(Ask::Never, &mut message, plan).await? {
         return Ok(());
     }

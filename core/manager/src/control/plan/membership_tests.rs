@@ -6,7 +6,7 @@ use wardroom_api::v1::{CheckLevel, Plan as Wire, PlanAction};
 use wardroom_state::command::Command;
 use wardroom_state::model::constraint::Constraint;
 use wardroom_state::model::node::{Availability, Node, NodeState, Role};
-use wardroom_state::model::service::{Mode, OnChange};
+use wardroom_state::model::service::{Mode, OnChange, ServiceSpec};
 
 use super::*;
 use crate::control::nodes::NodeChange;
@@ -105,6 +105,20 @@ fn a_label_change_moves_tasks_whose_constraints_fail() {
     assert_eq!(steps(&moved), [(PlanAction::Swap, "node host-w1"), (PlanAction::Move, "service web")]);
     assert_eq!(moved.steps[0].detail, "labels zone=us");
     assert_eq!(steps(&update(&cluster, "w1", &relabel("fr"))), [(PlanAction::Swap, "node host-w1")]);
+}
+
+#[test]
+fn constraints_that_exclude_all_running_tasks_are_an_outage() {
+    let cluster = cluster();
+    let outages = |name: &str, constraint: &str| {
+        let service = cluster.state.find_service(name).unwrap();
+        let spec = ServiceSpec { constraints: vec![Constraint::parse(constraint).unwrap()], ..service.spec.clone() };
+        services::update(&cluster.state, service, &spec, &health()).unwrap().proto.outages().collect::<String>()
+    };
+    for name in ["web", "everywhere"] {
+        assert!(outages(name, "node.labels.typo==yes").contains("no ready node meets its constraints"), "{name}");
+        assert_eq!(outages(name, "node.hostname==host-w1"), "", "{name}");
+    }
 }
 
 #[test]

@@ -12,7 +12,7 @@ use wardroom_state::{Feature, State, newest_format};
 
 use crate::control::plan::services::{describe_in_place_pace, format_duration, service_subject};
 use crate::control::plan::{Plan, abbreviate_list, hostnames, live_tasks, nodes_of};
-use crate::placement::is_node_eligible;
+use crate::placement::{accepts_new_tasks, is_node_eligible};
 use crate::reconcile::settled::{has_running_program, is_on_trial};
 use crate::wire;
 
@@ -97,6 +97,23 @@ pub(super) fn warn_about_outage(
     if restarts && let Some(text) = spec.outage_warning(copies) {
         plan.add_check(CheckLevel::Warn, text);
     }
+}
+
+/// Warns if the constraints of `spec` exclude all nodes on which the service's programs run, as a mistyped label does.
+pub(super) fn warn_about_constraints(plan: &mut Plan, state: &State, service: &Service, spec: &ServiceSpec) {
+    let used = nodes_of(&serving_tasks(state, service));
+    let eligible: Vec<&Node> = state.nodes().values().filter(|node| is_node_eligible(state, node, spec)).collect();
+    if used.is_empty() || eligible.iter().any(|node| used.contains(&node.id)) {
+        return;
+    }
+    let cause = if !eligible.into_iter().any(accepts_new_tasks) {
+        "no ready node meets its constraints; check them, and the labels in `wardroom node inspect`"
+    } else if spec.mode == Mode::Global {
+        "it moves to other nodes, because all its tasks stop at once"
+    } else {
+        return;
+    };
+    plan.add_check(CheckLevel::Warn, format!("{}{OUTAGE}{cause}", spec.name));
 }
 
 /// Warns if the service's programs run only on `node`, which its tasks have to leave.

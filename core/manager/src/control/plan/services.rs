@@ -12,7 +12,7 @@ use wardroom_state::model::service::{
 };
 use wardroom_state::model::task::Task;
 
-use crate::control::plan::outages::{add_hook_step, warn_about_outage};
+use crate::control::plan::outages::{add_hook_step, warn_about_constraints, warn_about_outage};
 use crate::control::plan::{
     Health, Plan, abbreviate_list, counted, hostnames, live_tasks, nodes_of, service_fingerprint_inputs, swarms,
 };
@@ -98,14 +98,15 @@ impl<'a> SpecUpdate<'a> {
         if service.spec.run != new_spec.run || service.spec.grants != new_spec.grants {
             add_hook_step(&mut plan, state, service, new_spec, None);
         }
+        if service.spec.constraints != new_spec.constraints {
+            self.add_move_step(&mut plan);
+            warn_about_constraints(&mut plan, state, service, new_spec);
+        }
         warn_about_outage(&mut plan, 0, state, service, new_spec);
         let (old, new) = (wire::spec_to_proto(state, &service.spec), wire::spec_to_proto(state, new_spec));
         let take_over = new.take_over_warning().filter(|_| old.run != new.run);
         for text in take_over.into_iter().chain(new.update_warnings(&old)) {
             plan.add_check(CheckLevel::Warn, text);
-        }
-        if service.spec.constraints != new_spec.constraints {
-            self.add_move_step(&mut plan);
         }
         add_scaling_step(&mut plan, &service.spec, new_spec);
         add_other_settings_step(&mut plan, &service.spec, new_spec);
