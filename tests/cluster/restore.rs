@@ -129,7 +129,7 @@ fn a_restore_does_not_make_the_old_managers_delete_their_data() {
     machines.named_mut("m2").kill();
     machines.named_mut("w3").kill();
     restore(&machines, &backup).ok();
-    machines.named("m1").run(&["swarm", "update", "--old-cluster-gone"]).ok();
+    machines.named("m1").run(&["swarm", "update", "--old-cluster-gone", "--yes"]).ok();
     // Each returns alone, so that it has no leader of its own to contradict the restored one.
     for name in ["m2", "w3"] {
         machines.named_mut(name).start();
@@ -198,7 +198,9 @@ fn a_worker_keeps_a_value_from_after_the_backup_until_the_restore_is_confirmed()
     assert!(names_value(), "the reused number is another version");
     assert_eq!(std::fs::read(&file).unwrap(), b"newer");
 
-    let confirmed = manager.run(&["swarm", "update", "--old-cluster-gone"]);
+    manager.run(&["swarm", "update", "--old-cluster-gone"]).refused(2, &["--yes"]);
+    let confirmed = manager.run(&["swarm", "update", "--old-cluster-gone", "--yes"]);
+    assert!(confirmed.err.contains("lose db@2"), "{}", confirmed.err);
     assert!(confirmed.code == 0 && confirmed.err.contains("only on w1 is down while"), "{}", confirmed.err);
     machines.wait_files("web", "db", 1, b"newest");
     assert!(!names_value());
@@ -228,7 +230,7 @@ fn a_value_that_was_stored_again_reaches_all_workers_without_the_backups_value()
 
     std::fs::write(&log, "").unwrap();
     manager.feed(&["secret", "rotate", "db", "-", "--yes", "--detach"], b"newer\n").ok();
-    manager.run(&["swarm", "update", "--old-cluster-gone"]).ok();
+    manager.run(&["swarm", "update", "--old-cluster-gone", "--yes"]).ok();
     until("the rotation is done", || manager.run(&["rotation", "ls"]).out.contains("done").then_some(()));
     assert_eq!(std::fs::read_to_string(&log).unwrap(), "newer\nnewer\n");
 }

@@ -74,11 +74,19 @@ pub async fn run(update: &SwarmUpdate, session: &mut Session) -> Result<(), Repo
             .caution("a manager's disk can then be read without a key"),
         None => Plan::for_cluster("Change the cluster's settings", "change them"),
     };
+    let mut erases_values = false;
     if update.old_cluster_gone {
-        let checks = session.leader_plan(&request, plan.kind, &plan.name).await?.checks.into_iter();
-        plan.warnings = checks.filter(|check| check.level() == v1::CheckLevel::Warn).map(|check| check.text).collect();
+        let v1::Plan { steps, checks, .. } = session.leader_plan(&request, plan.kind, &plan.name).await?;
+        let checks = checks.into_iter().filter(|check| check.level() == v1::CheckLevel::Warn);
+        plan.warnings = checks.map(|check| check.text).collect();
+        // Workers may have the only copies of values that are newer than the backup.
+        for step in steps.iter().filter(|step| step.action() == v1::PlanAction::Destroy) {
+            erases_values = true;
+            plan.warnings.insert(format!("{}: {}", step.subject, step.detail));
+        }
     }
-    let ask = Ask::on_terminal_if(autolock_change.is_some() || !plan.warnings.is_empty());
+    let is_risky = autolock_change.is_some() || !plan.warnings.is_empty();
+    let ask = if erases_values { Ask::Always } else { Ask::on_terminal_if(is_risky) };
     if !session.approve_request(ask, &mut request, plan).await? {
         return Ok(());
     }
