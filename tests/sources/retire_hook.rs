@@ -73,6 +73,7 @@ fn the_old_key_is_retired_after_a_rotation_and_the_new_one_after_a_rollback() {
     rotate(&demo, "wrong").refused(1, &["rolled back"]);
     await_destroyed(&demo, 3);
     assert_eq!(retired(&demo), "key v1 alpha\nkey v3 wrong\n");
+    assert!(demo.line("status").out.contains("the last rotation of key was rolled back"));
     let audit = demo.line("audit ls --format json").ok();
     assert!(audit.contains("v1, by hook drop") && audit.contains("v3, by hook drop"), "{audit}");
 }

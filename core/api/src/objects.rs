@@ -155,6 +155,14 @@ impl Secret {
         self.version(self.current)
     }
 
+    /// Whether the newest version was rolled back. A retire hook destroys such a version soon afterwards.
+    pub fn was_rolled_back(&self) -> bool {
+        self.versions.last().is_some_and(|newest| {
+            let is_abandoned = (1..newest.number).contains(&self.current);
+            newest.state() == VersionState::Failed || (is_abandoned && self.retire_hook.is_some())
+        })
+    }
+
     pub fn version(&self, number: u32) -> Option<&Version> {
         self.versions.iter().find(|version| version.number == number)
     }

@@ -1,7 +1,7 @@
 //! Lists everything that expires or is renewed at a known time: values with an expiry date or a maximum age,
 //! certificates, tokens, the credentials of sources, and backups.
 
-use wardroom_api::v1::{Operator, OperatorRole, Role, Secret, VersionState};
+use wardroom_api::v1::{Operator, OperatorRole, Role, Secret};
 use wardroom_api::{ClusterView, Labeled};
 
 use crate::about::About;
@@ -65,8 +65,7 @@ pub fn secret_due_date(secret: &Secret) -> Option<(i64, Renewal)> {
 /// Whether the secret's schedule will replace the current value before it expires. A schedule whose last attempt
 /// failed is not relied on.
 pub fn is_replaced_in_time(secret: &Secret) -> bool {
-    let was_rolled_back = secret.versions.last().is_some_and(|newest| newest.state() == VersionState::Failed);
-    let has_failed = was_rolled_back || !secret.schedule_error.is_empty();
+    let has_failed = secret.was_rolled_back() || !secret.schedule_error.is_empty();
     !has_failed && secret_due_date(secret).is_some_and(|(_, renewal)| renewal != Renewal::Manual)
 }
 

@@ -6,8 +6,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    Change, FileRecord, FileRecordState, Kind, ObjectKey, Rotation, RotationPhase, Secret, Service, VersionState,
-    WatchMessage, change, watch_message,
+    Change, FileRecord, FileRecordState, Kind, ObjectKey, Rotation, RotationPhase, Secret, Service, WatchMessage,
+    change, watch_message,
 };
 
 use crate::copies::old_values;
@@ -430,7 +430,7 @@ impl SecretIndex {
 
         if secret.current_version().is_none() {
             SecretState::Revoked
-        } else if secret.versions.last().is_some_and(|newest| newest.state() == VersionState::Failed) {
+        } else if secret.was_rolled_back() {
             SecretState::Failed
         } else if secrets::reported_as_stale_from_ms(secret).is_some_and(|from_ms| from_ms <= now_ms) {
             SecretState::Stale
@@ -547,7 +547,7 @@ fn set_membership(set: &mut BTreeSet<String>, item: &str, is_member: bool) {
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{Changes, Grant, Node, NodeState, Object, Rotation, ServiceSpec, Version};
+    use wardroom_api::v1::{Changes, Grant, Node, NodeState, Object, Rotation, ServiceSpec, Version, VersionState};
 
     use super::*;
     use crate::testing;

@@ -56,8 +56,9 @@ impl Secret {
     /// Whether the secret needs attention: its newest version was rolled back, its schedule could not create a new
     /// value, or the revocation of one of its versions is unfinished.
     pub(crate) fn has_problem(&self) -> bool {
-        let has_newest_failed =
-            self.versions.values().next_back().is_some_and(|newest| newest.state == VersionState::Failed);
+        let has_newest_failed = self.versions.values().next_back().is_some_and(|newest| {
+            newest.state == VersionState::Failed || self.current.is_some_and(|current| current < newest.number)
+        });
         has_newest_failed
             || self.schedule_failure.is_some()
             || self.versions.values().any(|version| version.state == VersionState::Revoked)
