@@ -1,6 +1,6 @@
 //! Reports schedules whose rotations stop all tasks of a service at once.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1::{Executor, Grant, OnChange, Reading, Service, ServiceSpec, Task};
 use wardroom_api::{ClusterView, OUTAGE};
@@ -23,7 +23,14 @@ pub(super) fn add_findings(view: &ClusterView, service: &Service, tasks: &[&Task
         }
         // The desired number counts, so that the finding does not come and go while tasks restart.
         let active = || tasks.iter().filter(|task| format::is_active(task));
-        let copies = if spec.global { active().count() } else { spec.replicas as usize };
+        let copies = match spec.executor() {
+            // The tasks of a files service on one machine serve the same program.
+            Executor::Files => {
+                BTreeSet::from_iter(active().map(|task| &task.node_id).filter(|id| !id.is_empty())).len()
+            }
+            _ if spec.global => active().count(),
+            _ => spec.replicas as usize,
+        };
         if active().any(|task| is_restarted(view, spec, task, grant))
             && let Some(outage) = spec.outage_warning(copies)
         {
