@@ -14,7 +14,9 @@ pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: 
     assert_eq!(w1.ok("! systemctl start moved && systemctl show -P ActiveState moved"), "inactive");
     assert_eq!(m1.ok("systemctl show -P DropInPaths moved"), "", "the guard has left with the task");
     m1.ok("wardroom service update --secret-add source=spare,target=other moved");
-    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "another file does not replace it");
+    m1.ok("wardroom service create --name twin --executor files --constraint node.hostname==w1 --secret spare \
+           --restart-unit moved --update-monitor 1s; wardroom service rm twin");
+    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "no other file or service replaces it");
     let grant_again =
         "wardroom secret rotate moved --generate 16 --yes; wardroom service update --secret-add moved moved";
     m1.ok(grant_again);
