@@ -55,7 +55,6 @@ pub(super) fn credentials_of_removed_secrets(state: &State) -> Vec<v1::Credentia
 pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind) -> v1::CredentialUse {
     use CredentialUseEnd::{ByPerson, NextRotation, Soon, Timed};
     let list_holders = format!("secret holders {secret}");
-    let revoke = format!("secret revoke {secret}@{version}");
     match reason {
         Use::Current { version: current } => {
             let noun = if kind == Kind::Account { "account" } else { "key" };
@@ -93,9 +92,10 @@ pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind)
             &format!("service update --force {service}"),
         ),
         Use::InMemory { location, service: None } | Use::RemovedSecret { location, .. } => {
-            let text =
-                format!("{location} may still use it; restart that first, because revoking the version does not wait");
-            credential_use(ByPerson, text, &revoke)
+            let text = format!(
+                "{location} may still use it; restart that, and if the version still waits, revoke {secret}@{version}"
+            );
+            credential_use(ByPerson, text, &list_holders)
         }
         Use::LostCopy { location } => {
             let text = format!("{location} may still use it; make sure that it has stopped");
