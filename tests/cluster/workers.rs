@@ -72,5 +72,8 @@ fn a_paused_node_receives_no_new_tasks() {
     let create = ["service", "create", "--name", "all", "--mode", "global", "--executor", "files", "--secret", "db"];
     manager.run(&create).ok();
     let mistyped = manager.run(&["service", "update", "--constraint-add", "node.labels.zone==west", "all"]);
-    assert!(mistyped.code != 0 && mistyped.err.contains("all is down while no ready node"), "{}", mistyped.err);
+    assert!(mistyped.code != 0 && mistyped.err.contains("all is down while no active node"), "{}", mistyped.err);
+    manager.run(&["node", "update", "--availability", "pause", "w2"]).ok();
+    let forced = manager.run(&["service", "update", "--force", "--detach", "east"]);
+    assert!(forced.err.contains("east is down while no active node"), "{}", forced.err);
 }

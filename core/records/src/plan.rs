@@ -7,6 +7,8 @@ const DEPLOYED_BEFORE: &str = "the value was deployed before, in version ";
 const NOT_COMPARABLE: &str = "the value cannot be compared with the deleted version ";
 /// Follows the name of the service in each warning that all its tasks stop at once.
 pub const OUTAGE: &str = " is down while ";
+/// Follows [`OUTAGE`] if the outage lasts until an operator acts.
+pub const NO_READY_NODE: &str = "no active node meets its constraints; see `wardroom node ls`";
 /// Follows the name of the service in each warning that the rotation can break its program unnoticed.
 pub const MAY_FAIL: &str = " can fail ";
 const NEW_VALUE: &str = "the new value ";

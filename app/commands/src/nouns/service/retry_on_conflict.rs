@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use wardroom_api::NO_READY_NODE;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CallKind, Cause};
 use wardroom_report::{Exit, Report};
@@ -50,9 +51,11 @@ pub async fn update_with_retry(
         let takes_over =
             spec.take_over_warning().is_some() && service.spec.as_ref().is_some_and(|old| old.run != spec.run);
         let mut warnings = service.spec.as_ref().map(|old| spec.update_warnings(old)).unwrap_or_default();
-        if service.spec.as_ref().is_some_and(|old| old.constraints != spec.constraints) {
-            warnings
-                .extend(session.leader_plan(&message, Kind::Service, reference).await.unwrap_or_default().outages());
+        let moves = service.spec.as_ref().is_some_and(|old| old.constraints != spec.constraints);
+        let may_replace = service.spec.as_ref().is_some_and(|old| old.run != spec.run || old.grants != spec.grants);
+        if (moves || may_replace) && session.target.capabilities().checks_plans {
+            let effects = session.leader_plan(&message, Kind::Service, reference).await.unwrap_or_default();
+            warnings.extend(effects.outages().filter(|text| moves || text.contains(NO_READY_NODE)));
         }
         let ask = Ask::on_terminal_if(takes_over || !warnings.is_empty());
         // That an update replaces tasks is expected, but not that it restarts a program of the host.

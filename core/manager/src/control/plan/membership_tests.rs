@@ -116,7 +116,7 @@ fn constraints_that_exclude_all_running_tasks_are_an_outage() {
         services::update(&cluster.state, service, &spec, &health()).unwrap().proto.outages().collect::<String>()
     };
     for name in ["web", "everywhere"] {
-        assert!(outages(name, "node.labels.typo==yes").contains("no ready node meets its constraints"), "{name}");
+        assert!(outages(name, "node.labels.typo==yes").contains(wardroom_api::NO_READY_NODE), "{name}");
         assert_eq!(outages(name, "node.hostname==host-w1"), "", "{name}");
     }
 }

@@ -56,7 +56,10 @@ impl Plan {
     }
 
     pub(super) fn add_check(&mut self, level: v1::CheckLevel, text: impl Into<String>) {
-        self.proto.checks.push(new_check(level, text));
+        let check = new_check(level, text);
+        if !self.proto.checks.contains(&check) {
+            self.proto.checks.push(check);
+        }
     }
 
     /// Completes the plan: decides whether it can run, and computes its basis, the fingerprint by which we later detect

@@ -3,10 +3,10 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_api::{MAY_FAIL, OUTAGE, ProgramHealth};
+use wardroom_api::{MAY_FAIL, NO_READY_NODE, OUTAGE, ProgramHealth};
 use wardroom_state::model::ids::{NodeId, SecretId};
 use wardroom_state::model::node::Node;
-use wardroom_state::model::service::{Executor, Mode, Service, ServiceSpec};
+use wardroom_state::model::service::{Executor, Mode, RollOrder, Service, ServiceSpec};
 use wardroom_state::model::task::{Task, TaskState};
 use wardroom_state::{Feature, State, newest_format};
 
@@ -99,21 +99,37 @@ pub(super) fn warn_about_outage(
     }
 }
 
-/// Warns if the constraints of `spec` exclude all nodes on which the service's programs run, as a mistyped label does.
-pub(super) fn warn_about_constraints(plan: &mut Plan, state: &State, service: &Service, spec: &ServiceSpec) {
-    let used = nodes_of(&serving_tasks(state, service));
-    let eligible: Vec<&Node> = state.nodes().values().filter(|node| is_node_eligible(state, node, spec)).collect();
-    if used.is_empty() || eligible.iter().any(|node| used.contains(&node.id)) {
+/// Adds the step that replaces tasks, and warns if their successors have nowhere to start, as after a mistyped
+/// constraint or on a paused node.
+pub(super) fn add_replacement_step(
+    plan: &mut Plan,
+    state: &State,
+    service: &Service,
+    spec: &ServiceSpec,
+    detail: String,
+) {
+    plan.add_step(PlanAction::Restart, service_subject(spec), detail);
+    let running = serving_tasks(state, service).len();
+    let publishes_ports = spec.run.ports.iter().any(|port| port.published != 0);
+    if running == 0 || has_ready_node(state, spec) || (spec.update.order == RollOrder::StartFirst && !publishes_ports) {
         return;
     }
-    let cause = if !eligible.into_iter().any(accepts_new_tasks) {
-        "no ready node meets its constraints; check them, and the labels in `wardroom node inspect`"
-    } else if spec.mode == Mode::Global {
-        "it moves to other nodes, because all its tasks stop at once"
-    } else {
-        return;
-    };
-    plan.add_check(CheckLevel::Warn, format!("{}{OUTAGE}{cause}", spec.name));
+    let part = if (1..running).contains(&(spec.update.parallelism as usize)) { "a part of " } else { "" };
+    plan.add_check(CheckLevel::Warn, format!("{part}{}{OUTAGE}{NO_READY_NODE}", spec.name));
+}
+
+/// Warns if the constraints of a global service exclude all nodes on which its programs run.
+pub(super) fn warn_about_constraints(plan: &mut Plan, state: &State, service: &Service, spec: &ServiceSpec) {
+    let used = nodes_of(&serving_tasks(state, service));
+    let stays = |id| state.nodes().get(id).is_some_and(|node| is_node_eligible(state, node, spec));
+    if !used.is_empty() && !used.iter().any(stays) {
+        let cause = if has_ready_node(state, spec) { "all its tasks move at once" } else { NO_READY_NODE };
+        plan.add_check(CheckLevel::Warn, format!("{}{OUTAGE}{cause}", spec.name));
+    }
+}
+
+fn has_ready_node(state: &State, spec: &ServiceSpec) -> bool {
+    state.nodes().values().any(|node| accepts_new_tasks(node) && is_node_eligible(state, node, spec))
 }
 
 /// Warns if the service's programs run only on `node`, which its tasks have to leave.

@@ -153,7 +153,8 @@ fn add_grant_step(plan: &mut Plan, state: &State, service: &Service, grant: &Gra
         }
         OnChange::Restart => {
             let pace = services::describe_replacement_pace(&service.spec.update);
-            plan.add_step(PlanAction::Restart, subject, format!("{count}{on_hosts} replaced, {pace}"));
+            let detail = format!("{count}{on_hosts} replaced, {pace}");
+            outages::add_replacement_step(plan, state, service, &service.spec, detail);
         }
     }
 }

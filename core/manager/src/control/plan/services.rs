@@ -12,7 +12,7 @@ use wardroom_state::model::service::{
 };
 use wardroom_state::model::task::Task;
 
-use crate::control::plan::outages::{add_hook_step, warn_about_constraints, warn_about_outage};
+use crate::control::plan::outages::{add_hook_step, add_replacement_step, warn_about_constraints, warn_about_outage};
 use crate::control::plan::{
     Health, Plan, abbreviate_list, counted, hostnames, live_tasks, nodes_of, service_fingerprint_inputs, swarms,
 };
@@ -100,7 +100,6 @@ impl<'a> SpecUpdate<'a> {
         }
         if service.spec.constraints != new_spec.constraints {
             self.add_move_step(&mut plan);
-            warn_about_constraints(&mut plan, state, service, new_spec);
         }
         warn_about_outage(&mut plan, 0, state, service, new_spec);
         let (old, new) = (wire::spec_to_proto(state, &service.spec), wire::spec_to_proto(state, new_spec));
@@ -182,7 +181,7 @@ impl<'a> SpecUpdate<'a> {
         if self.service.spec.run != self.new_spec.run || count > 0 {
             let detail =
                 format!("{} replaced, {}", counted(count, "task"), describe_replacement_pace(&self.new_spec.update));
-            plan.add_step(PlanAction::Restart, service_subject(self.new_spec), detail);
+            add_replacement_step(plan, self.state, self.service, self.new_spec, detail);
             return;
         }
 
@@ -265,11 +264,12 @@ impl<'a> SpecUpdate<'a> {
         if count > 0 && self.new_spec.mode == Mode::Global {
             let detail = format!("{} stopped at once, by the constraints", counted(count, "task"));
             plan.add_step(PlanAction::Cut, service_subject(self.new_spec), detail);
+            warn_about_constraints(plan, self.state, self.service, self.new_spec);
         } else if count > 0 && self.service.spec.run == self.new_spec.run {
             // A new run spec replaces all tasks anyway, so none of them has to be listed as moved.
             let pace = describe_replacement_pace(&self.new_spec.update);
             let detail = format!("{} moved to other nodes, {pace}", counted(count, "task"));
-            plan.add_step(PlanAction::Restart, service_subject(self.new_spec), detail);
+            add_replacement_step(plan, self.state, self.service, self.new_spec, detail);
         }
     }
 
@@ -439,7 +439,7 @@ pub(super) fn add_auto_restart_steps(
             describe_replacement_pace(&spec.update),
             abbreviate_list(&replaced_tasks)
         );
-        plan.add_step(PlanAction::Restart, service_subject(spec), detail);
+        add_replacement_step(plan, state, service, spec, detail);
     }
     if !unaffected_tasks.is_empty() {
         let detail =
