@@ -39,8 +39,7 @@ pub(crate) fn a_unit_is_restarted_on_one_machine_at_a_time_and_watched(machines:
     let result = rotate("good-4").ok();
     assert!(result.contains("on m2 (stopped)") && result.contains("forgotten may keep the old value"), "{result}");
     m1.wait_until("wardroom status --all | grep 'unit forgotten on m1'");
-    assert!(m1.ok("wardroom secret revoke rolled_key --plan").contains("unit rolled stops on 3 machines"));
-    m1.ok("wardroom secret revoke rolled_key --yes");
+    assert!(m1.ok("wardroom secret revoke rolled_key --yes 2>&1").contains("unit rolled stops on 3 machines"));
     m1.wait_until("wardroom status --all | grep 'forgotten.service on m1 may still use a revoked value'");
     m1.ok("systemctl stop forgotten");
     m1.wait_until("wardroom service ls | grep 'rolled.*stopped'");

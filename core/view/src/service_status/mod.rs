@@ -341,6 +341,10 @@ fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
     let (running, total) = (slots.running, slots.total);
 
     if let Some(mut failure) = slots.failures.into_iter().next() {
+        // The task of a files service goes on while its units are stopped.
+        let is_stopped =
+            |task: &&&Task| format::is_active(task) && ProgramHealth::parse(&task.health) == ProgramHealth::Stopped;
+        let running = running.saturating_sub(context.tasks.iter().filter(is_stopped).count());
         // A service that syncs a Docker Swarm has one task, which keeps syncing the other secrets when one fails. So "0
         // of 1 task running" would be misleading.
         if context.spec.executor() != Executor::Swarm {

@@ -82,7 +82,7 @@ fn check_assigned_version(view: &ClusterView, task: &v1::Task, grant: &v1::Grant
     let host = view.hostname(&task.node_id);
     let status = format!("{name} is {} on {host}", describe_state(view, task));
     let Some(file) = task.files.iter().find(|file| grants::is_file_of(grant, file)) else {
-        let text = format!("{status}, but was created before the grant, so a new task will replace it");
+        let text = format!("{status}, but lacks the file until an update or a rotation reaches it");
         let service = wardroom_api::service_of(name);
         return Link::waiting(Step::Assignment, text).with_command(format!("wardroom service ps {service}"));
     };

@@ -1,7 +1,7 @@
 //! Plans the revocation of a secret or of one version.
 
-use wardroom_api::MAY_FAIL;
 use wardroom_api::v1::{CheckLevel, PlanAction};
+use wardroom_api::{MAY_FAIL, OUTAGE};
 use wardroom_state::State;
 use wardroom_state::model::secret::{Secret, Version, VersionState};
 use wardroom_state::model::service::Service;
@@ -114,7 +114,7 @@ fn add_service_revocation(
         for unit in hook.restarted_units() {
             let machines = counted(affected_tasks, "machine");
             let text =
-                format!("unit {unit} stops on {machines}, with any dependent units, until it has the file again");
+                format!("unit {unit} stops on {machines}, with any dependent units, and{OUTAGE}it lacks the file");
             plan.add_check(CheckLevel::Warn, text);
         }
         let name = &service.spec.name;
