@@ -67,7 +67,7 @@ pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind)
         }
         Use::Rotation => credential_use(Soon, "the rotation has not finished", &format!("rotation inspect {secret}")),
         Use::FailedRotation => {
-            let text = "no rotation has succeeded since, so it may be the only value that works";
+            let text = "the last rotation has failed or was revoked, so it may be the only value that works";
             credential_use(ByPerson, text, &format!("rotation inspect {secret}"))
         }
         Use::Pin { service } => {
