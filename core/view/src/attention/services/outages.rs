@@ -26,7 +26,7 @@ pub(super) fn add_findings(view: &ClusterView, service: &Service, tasks: &[&Task
         let copies = match spec.executor() {
             // The tasks of a files service on one machine serve the same program.
             Executor::Files => {
-                BTreeSet::from_iter(active().map(|task| &task.node_id).filter(|id| !id.is_empty())).len()
+                active().map(|task| &task.node_id).filter(|id| !id.is_empty()).collect::<BTreeSet<_>>().len()
             }
             _ if spec.global => active().count(),
             _ => spec.replicas as usize,
