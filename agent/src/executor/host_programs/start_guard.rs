@@ -40,11 +40,11 @@ pub(super) async fn remove(job: &Job) {
 
 /// The full names of the units whose programs use the files.
 async fn units(job: &Job) -> BTreeSet<String> {
-    let mut names = String::new();
+    let mut lists = Vec::new();
     for unit in hook_units(job) {
         if let Some(state) = UnitState::of(unit).await {
-            let members = if state.get("Id").ends_with(".target") { state.get("ConsistsOf") } else { "" };
-            names += &format!(" {} {members}", state.get("Id"));
+            let property = if state.get("Id").ends_with(".target") { "ConsistsOf" } else { "Id" };
+            lists.push(state.get(property).to_owned());
         }
     }
     // A pidfile does not tell which unit is its own.
@@ -52,9 +52,9 @@ async fn units(job: &Job) -> BTreeSet<String> {
         && only_reloads(job)
         && let Some(state) = UnitState::of(&dependents::files_unit(job)).await
     {
-        names = format!("{} {}", state.get("BoundBy"), state.get("RequiredBy"));
+        lists.extend(["BoundBy", "RequiredBy"].map(|relation| state.get(relation).to_owned()));
     }
-    names.split_whitespace().filter(|name| name.ends_with(".service")).map(str::to_owned).collect()
+    lists.join(" ").split_whitespace().filter(|name| name.ends_with(".service")).map(str::to_owned).collect()
 }
 
 fn drop_in(job: &Job, dir: &Path) -> PathBuf {
@@ -93,11 +93,9 @@ fn save(drop_in: &Path, paths: &BTreeSet<PathBuf>) -> io::Result<()> {
     if paths.is_empty() {
         return fs::remove_file(drop_in);
     }
-    // Without `Restart=no`, newer versions of systemd would restart a crashed unit without checking the assertions.
-    let mut text = format!("{HEADER}[Service]\nRestart=no\n[Unit]\n");
-    for path in paths {
-        text += &format!("{ASSERTION}{}\n", path.to_string_lossy().replace('%', "%%"));
-    }
+    let assertions = paths.iter().map(|path| format!("{ASSERTION}{}\n", path.to_string_lossy().replace('%', "%%")));
+    // With `Restart=no`, a crash stays a failure, and does not depend on systemd checking the assertions again.
+    let text = format!("{HEADER}[Service]\nRestart=no\n[Unit]\n{}", assertions.collect::<Vec<_>>().concat());
     fs::create_dir_all(drop_in.parent().unwrap_or(drop_in))?;
     fs::write(drop_in, text)
 }
