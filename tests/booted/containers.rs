@@ -28,7 +28,7 @@ pub(crate) fn containers_with_a_variable_are_watched_and_others_are_named(m1: &M
     m1.write("/srv/var.sh", script);
     m1.ok("echo KEY=good-1-0123456789abcdef | wardroom secret create var -");
     m1.ok("wardroom service create --name var --executor files --constraint node.hostname==m1 --secret var \
-           --reload-cmd 'sh /srv/var.sh restart' --update-monitor 3s");
+           --reload-cmd 'sh /srv/var.sh' --update-monitor 3s");
     let rotate = |value| m1.run(&format!("echo KEY={value}-0123456789abcdef | wardroom secret rotate var - --yes"));
     rotate("bad-2").refused(1, &["rolled back", "container var has exited with code 3"]);
 
@@ -36,7 +36,10 @@ pub(crate) fn containers_with_a_variable_are_watched_and_others_are_named(m1: &M
     m1.wait_until(&format!("docker top {side} | grep -v read | grep sleep"));
     let result = rotate("good-3").ok();
     assert!(result.contains(&format!("(container {side:.12} may keep the old value")), "{result}");
-    m1.wait_until(&format!("wardroom status | grep 'container {side:.12} on m1'"));
+    let is_reported = format!("wardroom status | grep 'container {side:.12} on m1'");
+    m1.wait_until(&is_reported);
+    m1.ok(&format!("docker exec {side} cat /s/var"));
+    m1.wait_until(&format!("! {is_reported}"));
     m1.ok(&format!("docker rm -f var {side}; wardroom service rm var; wardroom secret rm var"));
 }
 

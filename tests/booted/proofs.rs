@@ -58,7 +58,7 @@ fn a_servers_reread_does_not_cover_its_workers(m1: &Machine) {
            --constraint node.hostname==m1 --reload-unit server; systemctl start server");
     m1.wait_until("wardroom service ls | grep 'mail.*running'");
     m1.ok("echo ignored | wardroom secret rotate key - --yes");
-    m1.wait_until("wardroom status --all | grep 'server.service on m1 may still use it'");
+    m1.wait_until("wardroom status --all | grep 'server.service (reloaded) on m1 may still use it'");
     m1.ok("systemctl stop server");
     m1.wait_until("test -e /var/lib/wardroom/hooks/preloaded.retired");
     m1.ok("wardroom service rm mail; wardroom secret revoke key --yes; wardroom secret rm key");

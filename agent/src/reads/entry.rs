@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Instant;
 
 use serde::{Deserialize, Serialize};
-use wardroom_api::host_files::IN_VARIABLES;
+use wardroom_api::host_files::{IN_VARIABLES, RELOADED};
 use wardroom_api::v1::MemoryReceipt;
 
 use super::Opener;
@@ -51,6 +51,9 @@ pub(super) struct Entry {
     /// Whether systemd has read it for the variables of a unit.
     #[serde(default)]
     pub(super) has_variables: bool,
+    /// The holders that were seen reading the newest file of this place.
+    #[serde(default)]
+    pub(super) reloaded: BTreeSet<Scope>,
     pub(super) is_erased: bool,
     /// When this run of the worker last wrote the file. The news of an earlier erasure may arrive after that.
     #[serde(skip)]
@@ -128,6 +131,7 @@ impl Entry {
         let survives_hook = self.has_variables && matches!(self.audience, Audience::Host { restarts_units: false, .. });
         let name = |holder: &Holder| match &holder.scope {
             Scope::Unit(unit) if survives_hook && unit.is_service() => holder.name() + IN_VARIABLES,
+            Scope::Unit(_) if self.reloaded.contains(&holder.scope) => holder.name() + RELOADED,
             _ => holder.name(),
         };
         let names: BTreeSet<String> =

@@ -190,13 +190,20 @@ impl Memory {
                         holders: BTreeSet::new(),
                         was_read: false,
                         has_variables: false,
+                        reloaded: BTreeSet::new(),
                         is_erased: false,
                         order: Some(order),
                         reported: None,
                         search: None,
                     };
                     match watch {
-                        Watch::FromTheStart(_) => {}
+                        Watch::FromTheStart(_) => {
+                            self.entries
+                                .get_mut(&entry.place())
+                                .into_iter()
+                                .flatten()
+                                .for_each(|old| old.reloaded.clear());
+                        }
                         Watch::SinceAdoption(_) => entry.holders.extend(self.unseen_readers(&entry)),
                         Watch::Never => entry.holders = [entry.widest_scope().into()].into(),
                     }
@@ -357,6 +364,10 @@ impl Memory {
                     if old.holders.remove(holder) {
                         has_changed = old.holders.insert(Holder { reread_at: Some(sighting.at), ..holder.clone() });
                     }
+                }
+                for old in earlier.iter_mut().filter(|old| old.holders.iter().any(|other| other.scope == holder.scope))
+                {
+                    has_changed |= old.reloaded.insert(holder.scope.clone());
                 }
                 if has_changed {
                     self.to_check.insert(place.clone());

@@ -10,6 +10,8 @@ use crate::v1::{Ability, Node, Reload, ReloadCommand, Trial, reload};
 pub const SERVICE_PATHS_FACT: &str = "files.folder";
 /// Follows the name of a unit that has a value from `EnvironmentFile=`, which no reload replaces.
 pub const IN_VARIABLES: &str = " (in its variables)";
+/// Follows the name of a unit or container that has read the newest file too, but has not restarted.
+pub const RELOADED: &str = " (reloaded)";
 /// Precedes the id of a container among the programs that have a value.
 pub const CONTAINER: &str = "container ";
 /// The time limit of a reload hook. It is long enough for programs that are reloaded by a script.

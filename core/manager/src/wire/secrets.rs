@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::host_files::{CONTAINER, IN_VARIABLES};
+use wardroom_api::host_files::CONTAINER;
 use wardroom_api::v1;
 use wardroom_keys::hex;
 use wardroom_state::State;
@@ -197,7 +197,9 @@ pub(crate) fn file_record_to_proto(state: &State, key: &FileRecordKey, file_reco
         units: copy
             .programs
             .iter()
-            .filter(|name| name.starts_with(CONTAINER) || name.trim_end_matches(IN_VARIABLES).ends_with(".service"))
+            .filter(|name| {
+                name.starts_with(CONTAINER) || name.split(' ').next().is_some_and(|unit| unit.ends_with(".service"))
+            })
             .cloned()
             .collect(),
     });

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::host_files::CONTAINER;
+use wardroom_api::host_files::{CONTAINER, short_unit_name};
 use wardroom_api::v1::{FileRecord, Service, ServiceSpec, Task, TaskState};
 use wardroom_api::{ClusterView, service_of};
 
@@ -69,7 +69,7 @@ pub(super) fn add_findings(
 }
 
 fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Task], findings: &mut Findings) {
-    let Some(spec) = service.spec.as_ref().filter(|spec| spec.reload_hook().is_some()) else { return };
+    let Some((spec, hook)) = service.spec.as_ref().and_then(|spec| Some((spec, spec.reload_hook()?))) else { return };
     let mut hosts: BTreeMap<(&str, &str), BTreeSet<&str>> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.state() == TaskState::Running) {
         let files = task.files.iter().filter(|file| !rotations::is_secret_rotating(view, &file.secret_id));
@@ -87,11 +87,16 @@ fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Tas
         };
         let what = format!("{kind}{unit} on {hosts} may still use an earlier value of {secret}");
         let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/{id}"));
+        let why = if hook.restarted_units().iter().any(|named| short_unit_name(named) == unit) {
+            "a process has outlived the unit's restart, as with KillMode=process; end it".to_owned()
+        } else if hook.restarted_units().is_empty() && hook.reloaded_units().is_empty() {
+            format!("if it uses the secret, restart it, and let the reload hook of service {name} do that")
+        } else {
+            format!("if it uses the secret, restart it, and name it with the others in {option} of service {name}")
+        };
         findings
             .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
-            .why(format!(
-                "if it uses the secret, restart it, and name it with the others in {option} of service {name}"
-            ))
+            .why(why)
             .command("wardroom help machines");
     }
 }

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::host_files::{CONTAINER, IN_VARIABLES, short_unit_name};
+use wardroom_api::host_files::{IN_VARIABLES, RELOADED, short_unit_name};
 use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{Executor, FileRecord, FileRecordState, MemoryCopy, Reading, Secret, ServiceSpec, Task};
 use wardroom_api::{ClusterView, service_of};
@@ -55,7 +55,7 @@ fn has_same_value(secret: Option<&Secret>, file: &FileRecord, version: u32) -> b
 }
 
 fn unit_name(unit: &str) -> &str {
-    short_unit_name(unit.trim_end_matches(IN_VARIABLES))
+    short_unit_name(unit.trim_end_matches(IN_VARIABLES).trim_end_matches(RELOADED))
 }
 
 /// The erased files whose value is neither current nor pinned, and may still be used by a known program on a node.
@@ -74,12 +74,11 @@ pub(crate) fn outdated_in_host_programs(view: &ClusterView) -> impl Iterator<Ite
     })
 }
 
-/// The units and containers that may still have an earlier value of this file, because the service's hook is meant for
-/// others, or reloads a unit that has the value in its variables.
+/// The units and containers that may still have an earlier value of this file, and show no sign that the service's hook
+/// has replaced it.
 pub fn units_left_behind<'a>(view: &'a ClusterView, spec: &ServiceSpec, file: &'a FileRecord) -> BTreeSet<&'a str> {
     let Some(hook) = spec.reload_hook() else { return BTreeSet::new() };
-    let named: Vec<&str> =
-        hook.restarted_units().iter().chain(hook.reloaded_units()).map(|unit| unit_name(unit)).collect();
+    let is_among = |units: &[String], name: &str| units.iter().any(|unit| unit_name(unit) == name);
     let secret = view.secrets.get(&file.secret_id);
     view.file_records_of_secret(&file.secret_id)
         .chain(view.insertions.owned_by(&file.secret_id))
@@ -88,12 +87,9 @@ pub fn units_left_behind<'a>(view: &'a ClusterView, spec: &ServiceSpec, file: &'
         .flat_map(|old| old.memory.iter().flat_map(|copy| &copy.units))
         .filter_map(|unit| {
             let name = unit_name(unit);
-            let is_left_out = if named.is_empty() {
-                // The command would have ended the container, if it had been meant for it.
-                hook.restarts() && name.starts_with(CONTAINER)
-            } else {
-                !named.contains(&name) && !SCHEDULERS.contains(&name)
-            };
+            // A restart would have ended the unit's processes.
+            let has_reloaded = unit.ends_with(RELOADED) && !is_among(hook.restarted_units(), name);
+            let is_left_out = !has_reloaded && !is_among(hook.reloaded_units(), name) && !SCHEDULERS.contains(&name);
             (is_left_out || unit.ends_with(IN_VARIABLES)).then_some(name)
         })
         .collect()
