@@ -14,12 +14,15 @@ pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: 
     assert_eq!(w1.ok("! systemctl start moved && systemctl show -P ActiveState moved"), "inactive");
     assert_eq!(m1.ok("systemctl show -P DropInPaths moved"), "", "the guard has left with the task");
     m1.ok("wardroom service update --secret-add source=spare,target=other moved");
-    m1.ok("wardroom service create --name twin --executor files --constraint node.hostname==w1 --secret spare \
-           --restart-unit moved --update-monitor 1s; wardroom service rm twin");
+    m1.ok("wardroom secret create twin --generate 16; wardroom service create --name twin --executor files \
+           --constraint node.hostname==w1 --secret twin --restart-unit moved --update-monitor 1s");
     assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "no other file or service replaces it");
     let grant_again =
         "wardroom secret rotate moved --generate 16 --yes; wardroom service update --secret-add moved moved";
+    m1.ok("wardroom secret revoke twin --yes");
     m1.ok(grant_again);
+    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "it needs the files of both services");
+    m1.ok(&grant_again.replace("moved", "twin"));
     w1.ok("systemctl is-active moved; test $(stat -L -c %u:%a /run/wardroom/files/moved/moved) = 33:400");
     assert!(m1.ok("wardroom service rollback moved 2>&1").contains("restart without moved"));
     assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "the previous spec has lost the file");
@@ -33,7 +36,7 @@ pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: 
     assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive");
     m1.ok(grant_again);
     assert!(m1.ok("wardroom service update --secret-rm moved moved 2>&1").contains("restart without moved"));
-    m1.ok("wardroom service rm moved; wardroom secret rm moved spare");
+    m1.ok("wardroom service rm moved twin; wardroom secret rm moved spare twin");
 }
 
 pub(crate) fn a_reloaded_unit_does_not_return_without_its_revoked_file(m1: &Machine, w1: &Machine) {
@@ -71,8 +74,10 @@ ExecReload=sh -c 'echo reload >>/srv/shared/open.log'\n[Install]\nWantedBy=multi
     w1.ok("rm /run/systemd/system/open.service.d/wardroom-*.conf; systemctl daemon-reload; systemctl restart open");
     m1.wait_until("wardroom service ls | grep 'open.*running'");
     assert_eq!(m1.ok(": >open.log; wardroom secret rotate cert --generate 16 --yes >&2; cat open.log"), "reload");
-    w1.ok("systemctl disable --now open");
     m1.ok("wardroom service rm open; wardroom secret rm open cert");
+    w1.wait_until("systemctl cat open | grep -x AssertPathExists=/run/wardroom/files/open");
+    w1.wait_until("systemctl show -P DropInPaths open | grep wardroom-files.conf");
+    w1.ok("! systemctl restart open && systemctl disable open");
 }
 
 pub(crate) fn the_unit_of_a_pidfile_waits_for_its_revoked_file(m1: &Machine, w1: &Machine) {

@@ -282,7 +282,7 @@ impl Running for FilesTask {
             let error = error.to_string();
             tracing::error!(task = %self.job.task, error, "a unit still runs with its copies of secrets");
         }
-        self.programs.remove_guards().await;
+        self.programs.leave_guards().await;
         self.programs.expect_other_files();
         if let Some(successor_dir) = self.release_path() {
             notify_of_new_task(&self.programs, &Job { secrets_dir: successor_dir, ..self.job.clone() }).await;

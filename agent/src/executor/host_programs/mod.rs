@@ -90,8 +90,9 @@ impl HostPrograms {
         let Observer { job, stopped, .. } = &self.observer;
         for unit in hook_units(job) {
             let cause = match (UnitState::phase_of(unit).await, stopped.get(job, unit)) {
-                (Some(Phase::Stopped), known) => known.unwrap_or(StopCause::Operator),
                 (phase, Some(revocation @ StopCause::Revocation(_))) if phase != Some(Phase::Running) => revocation,
+                // If it awaits the file of another service, no operator has stopped it.
+                (Some(Phase::Stopped), known) if !stopped.awaits_file(unit) => known.unwrap_or(StopCause::Operator),
                 _ => StopCause::Change,
             };
             stopped.set(job, unit, cause.clone());
@@ -135,8 +136,10 @@ impl HostPrograms {
     }
 
     /// Call it when the task ends.
-    pub(super) async fn remove_guards(&self) {
-        start_guard::remove(&self.observer.job).await;
+    pub(super) async fn leave_guards(&self) {
+        if let Some(path) = &self.path {
+            start_guard::leave(&self.observer.job, path).await;
+        }
     }
 
     pub(super) async fn restore_bound_units(&self) {

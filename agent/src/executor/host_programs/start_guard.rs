@@ -1,4 +1,4 @@
-//! Keeps systemd from starting a unit without a revoked file, because its program may then ask for no password.
+//! Keeps systemd from starting a unit without its files, because its program may then ask for no password.
 //!
 //! `Restart=`, another unit's `Wants=` and a package upgrade all start a unit without asking the worker. So the unit
 //! gets a drop-in under `/run`, which is also the only record: an operator who deletes it may run the unit as it is.
@@ -17,6 +17,8 @@ const RUNTIME_UNITS: &str = "/run/systemd/system";
 const ASSERTION: &str = "AssertPathExists=";
 const HEADER: &str = "# wardroom removes this file when the revoked secret is replaced. If the unit is safe without it,
 # delete this file and run `systemctl daemon-reload`.\n";
+const LEFT_HEADER: &str = "# Added by wardroom, until the next boot. If the unit no longer needs these files,
+# delete this file and run `systemctl daemon-reload`.\n";
 
 /// Guards the hook's units against the loss of `targets`, which are files in `dir`.
 pub(super) async fn add(job: &Job, dir: &Path, targets: &BTreeSet<String>) {
@@ -25,7 +27,7 @@ pub(super) async fn add(job: &Job, dir: &Path, targets: &BTreeSet<String>) {
     if paths.is_empty() {
         return;
     }
-    let drop_ins = units(job).await.into_iter().map(|unit| drop_in(job, &Path::new(RUNTIME_UNITS).join(unit + ".d")));
+    let drop_ins = units(job).await.into_iter().map(|unit| drop_in(job, &drop_in_dir(&unit)));
     edit(drop_ins.collect(), |guarded| guarded.extend(paths.clone())).await;
 }
 
@@ -34,27 +36,52 @@ pub(super) async fn release(job: &Job) {
     edit(existing_drop_ins(job), |guarded| guarded.retain(|path| !path.exists())).await;
 }
 
-pub(super) async fn remove(job: &Job) {
+/// Replaces the guards of a task that ends with one for the service's path `dir`. `wardroom-files@` stays active
+/// without that path, and so holds back no unit. The new guard can stay, because it fits every later task too.
+pub(super) async fn leave(job: &Job, dir: &Path) {
+    let text = format!("{LEFT_HEADER}[Unit]\n{}", assertion(dir));
+    let mut has_changed = false;
+    for unit in bound_units(job).await {
+        let drop_in = drop_in_dir(&unit).join("wardroom-files.conf");
+        let old = fs::read_to_string(&drop_in).unwrap_or_default();
+        if !parse(&old).contains(dir) {
+            has_changed = true;
+            write(&drop_in, &if old.is_empty() { text.clone() } else { old + &assertion(dir) });
+        }
+    }
+    if has_changed {
+        ask_systemd(&["daemon-reload"]).await;
+    }
     edit(existing_drop_ins(job), BTreeSet::clear).await;
+}
+
+/// The services that depend directly on the files.
+async fn bound_units(job: &Job) -> BTreeSet<String> {
+    let Some(state) = UnitState::of(&dependents::files_unit(job)).await else { return BTreeSet::new() };
+    ["BoundBy", "RequiredBy"].into_iter().flat_map(|relation| services(state.get(relation))).collect()
+}
+
+fn services(list: &str) -> impl Iterator<Item = String> {
+    list.split_whitespace().filter(|name| name.ends_with(".service")).map(str::to_owned)
 }
 
 /// The full names of the units whose programs use the files.
 async fn units(job: &Job) -> BTreeSet<String> {
-    let mut lists = Vec::new();
+    // A pidfile does not tell which unit is its own.
+    if hook_units(job).is_empty() && only_reloads(job) {
+        return bound_units(job).await;
+    }
+    let mut names = BTreeSet::new();
     for unit in hook_units(job) {
         if let Some(state) = UnitState::of(unit).await {
-            let property = if state.get("Id").ends_with(".target") { "ConsistsOf" } else { "Id" };
-            lists.push(state.get(property).to_owned());
+            names.extend(services(state.get(if state.get("Id").ends_with(".target") { "ConsistsOf" } else { "Id" })));
         }
     }
-    // A pidfile does not tell which unit is its own.
-    if hook_units(job).is_empty()
-        && only_reloads(job)
-        && let Some(state) = UnitState::of(&dependents::files_unit(job)).await
-    {
-        lists.extend(["BoundBy", "RequiredBy"].map(|relation| state.get(relation).to_owned()));
-    }
-    lists.join(" ").split_whitespace().filter(|name| name.ends_with(".service")).map(str::to_owned).collect()
+    names
+}
+
+fn drop_in_dir(unit: &str) -> PathBuf {
+    Path::new(RUNTIME_UNITS).join(format!("{unit}.d"))
 }
 
 fn drop_in(job: &Job, dir: &Path) -> PathBuf {
@@ -74,10 +101,7 @@ async fn edit(drop_ins: Vec<PathBuf>, change: impl Fn(&mut BTreeSet<PathBuf>)) {
         change(&mut new);
         if new != old {
             has_changed = true;
-            if let Err(error) = save(&drop_in, &new) {
-                let path = drop_in.display();
-                tracing::error!(%error, %path, "cannot change whether the unit may start without a revoked file");
-            }
+            save(&drop_in, &new);
         }
     }
     if has_changed {
@@ -89,13 +113,26 @@ fn parse(text: &str) -> BTreeSet<PathBuf> {
     text.lines().filter_map(|line| Some(line.strip_prefix(ASSERTION)?.replace("%%", "%").into())).collect()
 }
 
-fn save(drop_in: &Path, paths: &BTreeSet<PathBuf>) -> io::Result<()> {
+fn assertion(path: &Path) -> String {
+    format!("{ASSERTION}{}\n", path.to_string_lossy().replace('%', "%%"))
+}
+
+fn save(drop_in: &Path, paths: &BTreeSet<PathBuf>) {
     if paths.is_empty() {
-        return fs::remove_file(drop_in);
+        return log_failure(drop_in, fs::remove_file(drop_in));
     }
-    let assertions = paths.iter().map(|path| format!("{ASSERTION}{}\n", path.to_string_lossy().replace('%', "%%")));
+    let assertions: String = paths.iter().map(|path| assertion(path)).collect();
     // With `Restart=no`, a crash stays a failure, and does not depend on systemd checking the assertions again.
-    let text = format!("{HEADER}[Service]\nRestart=no\n[Unit]\n{}", assertions.collect::<Vec<_>>().concat());
-    fs::create_dir_all(drop_in.parent().unwrap_or(drop_in))?;
-    fs::write(drop_in, text)
+    write(drop_in, &format!("{HEADER}[Service]\nRestart=no\n[Unit]\n{assertions}"));
+}
+
+fn write(drop_in: &Path, text: &str) {
+    let has_dir = fs::create_dir_all(drop_in.parent().unwrap_or(drop_in));
+    log_failure(drop_in, has_dir.and_then(|()| fs::write(drop_in, text)));
+}
+
+fn log_failure(drop_in: &Path, result: io::Result<()>) {
+    if let Err(error) = result {
+        tracing::error!(%error, path = %drop_in.display(), "cannot change whether the unit may start without files");
+    }
 }

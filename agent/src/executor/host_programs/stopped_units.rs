@@ -56,10 +56,14 @@ impl StoppedUnits {
     }
 
     pub(super) fn stays_stopped(&self, job: &Job, unit: &str) -> bool {
+        self.get(job, unit).is_some_and(|cause| cause != StopCause::Change) || self.awaits_file(unit)
+    }
+
+    /// Whether a service with a task here keeps the unit stopped for a revoked file.
+    pub(super) fn awaits_file(&self, unit: &str) -> bool {
         let services: Vec<_> = self.services.lock().iter().filter_map(Weak::upgrade).collect();
         let is_revoked = |id| matches!(self.causes.lock().get(&format!("{id}/{unit}")), Some(StopCause::Revocation(_)));
-        self.get(job, unit).is_some_and(|cause| cause != StopCause::Change)
-            || services.iter().any(|service| is_revoked(&service.id))
+        services.iter().any(|service| is_revoked(&service.id))
     }
 
     pub(super) fn add_dependent(&self, job: &Job, unit: &str, dependent: &str) {
