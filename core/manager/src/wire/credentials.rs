@@ -93,7 +93,8 @@ pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind)
         ),
         Use::InMemory { location, service: None } | Use::RemovedSecret { location, .. } => {
             let text = format!(
-                "{location} may still use it; restart that, and if the version still waits, revoke {secret}@{version}"
+                "{location} may still use it; restart that, and if the version still waits, run \
+                 `wardroom secret revoke {secret}@{version}`"
             );
             credential_use(ByPerson, text, &list_holders)
         }
