@@ -6,6 +6,7 @@
 #![allow(clippy::unwrap_used)] // a failed unwrap is a failed test
 
 mod containers;
+mod exits;
 mod machine;
 mod manual;
 mod proofs;
@@ -41,6 +42,8 @@ fn the_package_works_as_the_manual_says() {
     unix_users::monitoring_units_work(m1);
     recipes::a_unit_gets_variables(m1);
     rollouts::a_restart_waits_for_dependent_jobs_and_watches_dependent_servers(m1);
+    exits::a_server_that_the_hook_does_not_name_must_keep_running(m1);
+    revocations::a_guard_that_cannot_be_written_is_reported(m1);
     rollouts::a_job_of_a_timer_is_neither_interrupted_nor_started(m1);
     rollouts::an_operators_stop_during_a_trial_is_no_crash(m1);
     containers::a_container_that_loses_its_mounted_file_fails_the_rotation(m1);

@@ -51,6 +51,8 @@ pub(super) struct Sample {
     pub(super) run: String,
     /// Whether the reload hook is meant for it, and nobody has stopped it on purpose.
     pub(super) must_run: bool,
+    /// Whether it is stopped because its program has ended with code 0, and not on request.
+    pub(super) has_exited: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -124,7 +126,9 @@ pub(super) struct Trial {
     has_hook: bool,
     /// The groups whose processes have lasted before the change, and so must last afterwards.
     pub(super) lasting_groups: BTreeSet<Group>,
-    /// Whether a restart of the worker has lost that knowledge. Then every group must last.
+    /// The programs that are known to keep running, although the hook does not name them.
+    pub(super) servers: BTreeSet<Program>,
+    /// Whether a restart of the worker has lost `lasting_groups`. Then every group must last.
     pub(super) is_resumed: bool,
     /// The processes that were seen as the oldest of their group before they had run for the monitor time.
     young_processes: BTreeMap<Group, BTreeSet<u32>>,
@@ -137,6 +141,7 @@ impl Trial {
             before,
             monitor,
             has_hook,
+            servers: BTreeSet::new(),
             is_resumed: false,
             young_processes: BTreeMap::new(),
         }
@@ -146,10 +151,18 @@ impl Trial {
         Duration::from_millis(longest_watch_ms(u64::try_from(self.monitor.as_millis()).unwrap_or(u64::MAX)))
     }
 
-    /// Whether the cause of a failure lasts without a crash: a unit has exited, or its workers keep exiting.
+    /// Whether the program has exited although it should run. One that was not restarted may be a job that is done.
+    pub(super) fn has_lost(&self, program: &Program, sample: &Sample) -> bool {
+        let before = self.before.programs.get(program);
+        let is_same_run = before.is_some_and(|before| before.phase == Phase::Running && before.run == sample.run);
+        (sample.must_run && sample.phase == Phase::Stopped)
+            || (sample.has_exited && self.servers.contains(program) && !is_same_run)
+    }
+
+    /// Whether the cause of a failure lasts without a crash: a program has exited, or its workers keep exiting.
     pub(super) fn is_still_failing(&self, now: &Observation) -> bool {
         let has_exited = |(program, sample): (&Program, &Sample)| {
-            matches!(program, Program::Unit(_)) && sample.must_run && sample.phase == Phase::Stopped
+            !matches!(program, Program::Pidfile(_)) && self.has_lost(program, sample)
         };
         now.programs.iter().any(has_exited)
             || (now.has_running_program() && !self.lasting_groups.is_subset(&now.stable_groups(self.monitor)))
@@ -169,8 +182,7 @@ impl Trial {
         if elapsed < self.monitor {
             return None;
         }
-        let mut programs = now.programs.iter();
-        if let Some((program, _)) = programs.find(|(_, sample)| sample.must_run && sample.phase == Phase::Stopped) {
+        if let Some((program, _)) = now.programs.iter().find(|(program, sample)| self.has_lost(program, sample)) {
             return Some(ProgramHealth::Failed(format!("{program} has exited")));
         }
         let health = now.health(self.monitor);

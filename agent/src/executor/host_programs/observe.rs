@@ -51,6 +51,12 @@ impl Observer {
         }
     }
 
+    /// The services that stop and start together with the hook's units.
+    fn dependents(&self) -> Vec<String> {
+        let dependents = hook_units(&self.job).iter().flat_map(|unit| self.stopped.dependents(&self.job, unit));
+        dependents.filter(|unit| unit.ends_with(".service")).collect()
+    }
+
     /// Whether the hook names a pidfile whose process does not run.
     pub(super) fn lacks_process(&self) -> bool {
         self.pidfile().is_some_and(|path| pidfile_sample(path).phase == Phase::Stopped)
@@ -90,7 +96,14 @@ impl Observer {
             !change.is_start && age.is_some_and(|age| age < 2 * change.monitor)
         };
         let young: Vec<Group> = before.oldest_workers.keys().filter(is_young).cloned().map(Some).collect();
+        let is_server = |(program, sample): &(&Program, &Sample)| match program {
+            // The previous task has stopped it.
+            Program::Reader(unit) if change.is_start && self.dependents().contains(unit) => true,
+            _ => has_hook && process_age(sample.pid) >= Some(change.monitor),
+        };
+        let servers = before.programs.iter().filter(is_server).map(|(program, _)| program.clone()).collect();
         let mut trial = Trial::new(before, change.monitor, has_hook);
+        trial.servers = servers;
         trial.lasting_groups.extend(young);
         Some(trial)
     }
@@ -109,8 +122,7 @@ impl Observer {
             _ => None,
         }));
 
-        let dependents = hook_units(job).iter().flat_map(|unit| self.stopped.dependents(job, unit));
-        let dependents: Vec<String> = dependents.filter(|unit| unit.ends_with(".service")).collect();
+        let dependents = self.dependents();
         readers.units.extend(dependents.clone());
 
         for unit in hook_units(job) {
@@ -146,7 +158,9 @@ impl Observer {
                 .await
                 .filter(|state| state.get("KillMode") != "process" || dependents.contains(&unit))
             {
-                found.programs.insert(Program::Reader(unit), state.sample());
+                let is_down = state.phase() == Phase::Stopped && !state.is_scheduled_job();
+                let has_exited = is_down && !self.stopped.is_revoked(&unit) && !state.was_told_to_stop().await;
+                found.programs.insert(Program::Reader(unit), Sample { has_exited, ..state.sample() });
             }
         }
         if let Some(path) = self.pidfile() {
@@ -246,18 +260,21 @@ fn container_sample(container: &Value) -> Sample {
     let phase = match text(&state["Status"]) {
         "running" if state["Health"]["Status"] == "unhealthy" => Phase::Failed("is unhealthy".to_owned()),
         "running" => Phase::Running,
-        status if status == "restarting" || (code != 0 && (!STOP_CODES.contains(&code) || was_killed(container))) => {
+        status
+            if status == "restarting" || (code != 0 && (!STOP_CODES.contains(&code) || was_not_stopped(container))) =>
+        {
             Phase::Failed(format!("has exited with code {code}"))
         }
         _ => Phase::Stopped,
     };
     let (pid, restarts) = (number(&state["Pid"]), number(&container["RestartCount"]));
-    Sample { phase, pid, restarts, run: text(&state["StartedAt"]).to_owned(), must_run: false }
+    let has_exited = state["Status"] == "exited" && code == 0 && was_not_stopped(container);
+    Sample { phase, pid, restarts, run: text(&state["StartedAt"]).to_owned(), must_run: false, has_exited }
 }
 
-/// Whether a signal has ended the container although nobody has stopped it, as when its engine stops or memory runs
-/// out. Docker's API does not tell that from `docker stop`, but its file does.
-fn was_killed(container: &Value) -> bool {
+/// Whether the container has ended without `docker stop`: by itself, with its engine, or for lack of memory. Docker's
+/// API does not tell that, but its file does.
+fn was_not_stopped(container: &Value) -> bool {
     let path = Path::new(text(&container["HostnamePath"])).with_file_name("config.v2.json");
     let settings = SecretBytes::new(std::fs::read(path).unwrap_or_default());
     String::from_utf8_lossy(settings.expose()).contains(r#""HasBeenManuallyStopped":false"#)

@@ -213,6 +213,6 @@ impl UnitState {
 
     pub(super) fn sample(&self) -> Sample {
         let (pid, restarts) = (self.number("MainPID"), self.number("NRestarts"));
-        Sample { phase: self.phase(), pid, restarts, run: self.get("InvocationID").to_owned(), must_run: false }
+        Sample { phase: self.phase(), pid, restarts, run: self.get("InvocationID").to_owned(), ..Sample::default() }
     }
 }

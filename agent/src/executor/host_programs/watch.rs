@@ -10,7 +10,7 @@ use tokio::time::{Instant, sleep, timeout};
 use wardroom_api::ProgramHealth;
 
 use super::health_check::HealthCheck;
-use super::judge::{Observation, Phase, Program, Trial};
+use super::judge::{Observation, Phase, Program, Sample, Trial};
 use super::observe::Observer;
 use super::stopped_units::StopCause;
 use super::unit_state::{UnitState, ask_systemd};
@@ -77,7 +77,7 @@ impl Watch {
                         if health.is_failure() {
                             self.failed_trial = Some((trial, health.clone()));
                         } else {
-                            note_stop_causes(&self.observer, &self.last).await;
+                            note_stop_causes(&self.observer, &self.last, None).await;
                         }
                         return health;
                     }
@@ -127,7 +127,7 @@ impl Watch {
         let crash = now.find_crash(self.first.get_or_insert_with(|| now.clone()), &self.last);
         self.last = now;
         self.is_outdated = self.observer.has_outdated_program(&self.last);
-        note_stop_causes(&self.observer, &self.last).await;
+        note_stop_causes(&self.observer, &self.last, self.failed_trial.as_ref().map(|(trial, _)| trial)).await;
         self.failed_trial.take_if(|(trial, _)| crash.is_none() && !trial.is_still_failing(&self.last));
         let lasting = self.failed_trial.as_ref().map(|(_, failure)| failure.clone());
         Some(crash.map(ProgramHealth::Failed).or(lasting).unwrap_or_else(|| self.last.health(EVENT_DELAY)))
@@ -135,15 +135,18 @@ impl Watch {
 }
 
 /// From now on, a unit that is found stopped was stopped by an operator, unless it has already exited by itself.
-async fn note_stop_causes(observer: &Observer, last: &Observation) {
+async fn note_stop_causes(observer: &Observer, last: &Observation, failed_trial: Option<&Trial>) {
     let Observer { job, stopped, .. } = observer;
     for (program, sample) in &last.programs {
         let Program::Unit(unit) = program else { continue };
         if matches!(sample.phase, Phase::Running | Phase::Finished) {
             // A failed dependent must fail the next change here too, before that stops it on another machine.
             for dependent in stopped.dependents(job, unit) {
-                let sample = last.programs.get(&Program::Reader(dependent.clone()));
-                if !sample.is_some_and(|sample| matches!(sample.phase, Phase::Failed(_))) {
+                let has_failed = |(program, sample): (&Program, &Sample)| {
+                    matches!(sample.phase, Phase::Failed(_))
+                        || failed_trial.is_some_and(|it| it.has_lost(program, sample))
+                };
+                if !last.programs.get_key_value(&Program::Reader(dependent.clone())).is_some_and(has_failed) {
                     stopped.forget_dependent(job, unit, &dependent);
                 }
             }
