@@ -99,3 +99,14 @@ ExecStart=sh -c 'trap \"\" HUP; exec sleep 9999'\nExecStartPost=sh -c 'echo $MAI
     w1.ok("systemctl is-active pid; systemctl disable --now pid");
     m1.ok("wardroom service rm pid; wardroom secret rm pid");
 }
+
+pub(crate) fn a_guard_that_cannot_be_written_is_reported(m1: &Machine) {
+    m1.write("/etc/systemd/system/bare.service", "[Service]\nExecStart=sleep 9999\n");
+    m1.ok("wardroom secret create bare --generate 16; wardroom service create --name bare --executor files \
+           --constraint node.hostname==m1 --secret bare --restart-unit bare --update-monitor 1s");
+    m1.ok("touch /run/systemd/system/bare.service.d; wardroom secret revoke bare --yes");
+    m1.wait_until("wardroom status --all | grep 'can start without its file'");
+    m1.ok("rm /run/systemd/system/bare.service.d");
+    m1.wait_until("wardroom service ls | grep 'bare.*stopped'");
+    m1.ok("! systemctl start bare && wardroom service rm bare; wardroom secret rm bare");
+}

@@ -33,6 +33,10 @@ pub enum ReloadError {
     Pidfile { source: PidfileError, hint: HiddenDirectoryHint },
     #[error("systemctl {verb} {} failed: {source}", unit.escape_default())]
     Systemctl { verb: &'static str, unit: String, source: CommandError },
+    #[error("a unit can start without its file: {path}: {source}; run the daemon with the package's wardroom.service")]
+    DropIn { path: String, source: io::Error },
+    #[error("a unit can start without its file: systemctl daemon-reload failed: {0}")]
+    DaemonReload(CommandError),
     #[error("the reload command failed: {source}{hint}")]
     Command { source: CommandError, hint: HiddenDirectoryHint },
 }

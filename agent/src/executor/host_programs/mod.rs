@@ -36,6 +36,7 @@ use self::unit_state::{MonotonicTime, UnitState};
 use self::watch::Watch;
 use super::reload::{self, ReloadError, restarted_units};
 use super::{FileChange, Job, unit};
+use crate::files::Target;
 
 pub(super) struct HostPrograms {
     observer: Observer,
@@ -50,6 +51,8 @@ pub(super) struct HostPrograms {
     unchanged_since: Option<MonotonicTime>,
     /// When the hook began that a restart of the worker has cut short.
     interrupted_hook: Mutex<Option<SystemTime>>,
+    /// The revoked files for which systemd has not got a guard.
+    unguarded: Mutex<BTreeSet<String>>,
     is_on_trial: bool,
     has_failed_trial: bool,
     /// Whether the process of the pidfile was missing before the last change.
@@ -70,6 +73,7 @@ impl HostPrograms {
             hook_ended_at: Instant::now().into(),
             unchanged_since: Some(MonotonicTime::now()),
             interrupted_hook: None.into(),
+            unguarded: Mutex::default(),
             is_on_trial: false,
             has_failed_trial: false,
             lacked_process: false,
@@ -130,9 +134,24 @@ impl HostPrograms {
     }
 
     async fn guard_against(&self, missing: &BTreeSet<String>) {
-        if let Some(path) = &self.path {
-            start_guard::add(&self.observer.job, path, missing).await;
+        if let Some(path) = &self.path
+            && start_guard::add(&self.observer.job, path, missing).await.is_err()
+        {
+            self.unguarded.lock().extend(missing.clone());
         }
+    }
+
+    /// A failed guard must not keep a file from being erased. So it fails the hook, which is reported and repeated.
+    async fn retry_guards(&self) -> Result<(), ReloadError> {
+        let Some(path) = &self.path else { return Ok(()) };
+        let mut missing = self.unguarded.lock().clone();
+        missing.retain(|target| !Target::parse(target).is_ok_and(|target| path.join(target.as_str()).exists()));
+        if !missing.is_empty() {
+            start_guard::add(&self.observer.job, path, &missing).await?;
+            start_guard::reload_systemd(&self.observer.job).await?;
+        }
+        self.unguarded.lock().clear();
+        Ok(())
     }
 
     /// Call it when the task ends.
@@ -193,7 +212,7 @@ impl HostPrograms {
     pub(super) async fn run_hook(&self, job: &Job) -> Result<(), ReloadError> {
         let result = self.reload(job).await;
         *self.hook_ended_at.lock() = Instant::now();
-        result
+        result.and(self.retry_guards().await)
     }
 
     /// Names a running job that the hook would interrupt.

@@ -5,54 +5,53 @@
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 use std::{fs, io};
 
 use super::observe::hook_units;
-use super::unit_state::{UnitState, ask_systemd};
+use super::unit_state::UnitState;
 use super::{dependents, only_reloads};
 use crate::executor::Job;
+use crate::executor::reload::{ReloadError, run_command};
 use crate::files::Target;
 
 const RUNTIME_UNITS: &str = "/run/systemd/system";
 const ASSERTION: &str = "AssertPathExists=";
-const HEADER: &str = "# wardroom removes this file when the revoked secret is replaced. If the unit is safe without it,
-# delete this file and run `systemctl daemon-reload`.\n";
-const LEFT_HEADER: &str = "# Added by wardroom, until the next boot. If the unit no longer needs these files,
-# delete this file and run `systemctl daemon-reload`.\n";
+const RELOAD_TIMEOUT: Duration = Duration::from_secs(10);
+/// With `Restart=no`, a crash stays a failure, and does not depend on systemd checking the assertions again.
+const REVOKED_PREFIX: &str = "# wardroom removes this file when the revoked secret is replaced. If the unit is safe
+# without it, delete this file and run `systemctl daemon-reload`.\n[Service]\nRestart=no\n[Unit]\n";
+const LEFT_PREFIX: &str = "# Added by wardroom, until the next boot. If the unit no longer needs these files,
+# delete this file and run `systemctl daemon-reload`.\n[Unit]\n";
 
 /// Guards the hook's units against the loss of `targets`, which are files in `dir`.
-pub(super) async fn add(job: &Job, dir: &Path, targets: &BTreeSet<String>) {
+pub(super) async fn add(job: &Job, dir: &Path, targets: &BTreeSet<String>) -> Result<(), ReloadError> {
     let targets = targets.iter().filter_map(|target| Target::parse(target).ok());
     let paths: Vec<PathBuf> = targets.map(|target| dir.join(target.as_str())).collect();
     if paths.is_empty() {
-        return;
+        return Ok(());
     }
     let drop_ins = units(job).await.into_iter().map(|unit| drop_in(job, &drop_in_dir(&unit)));
-    edit(drop_ins.collect(), |guarded| guarded.extend(paths.clone())).await;
+    edit(job, drop_ins.collect(), REVOKED_PREFIX, |guarded| guarded.extend(paths.clone())).await
 }
 
 /// Forgets the files that are back.
 pub(super) async fn release(job: &Job) {
-    edit(existing_drop_ins(job), |guarded| guarded.retain(|path| !path.exists())).await;
+    let forget = |guarded: &mut BTreeSet<PathBuf>| guarded.retain(|path| !path.exists());
+    log_failure(edit(job, existing_drop_ins(job), REVOKED_PREFIX, forget).await);
 }
 
 /// Replaces the guards of a task that ends with one for the service's path `dir`. `wardroom-files@` stays active
 /// without that path, and so holds back no unit. The new guard can stay, because it fits every later task too.
 pub(super) async fn leave(job: &Job, dir: &Path) {
-    let text = format!("{LEFT_HEADER}[Unit]\n{}", assertion(dir));
-    let mut has_changed = false;
-    for unit in bound_units(job).await {
-        let drop_in = drop_in_dir(&unit).join("wardroom-files.conf");
-        let old = fs::read_to_string(&drop_in).unwrap_or_default();
-        if !parse(&old).contains(dir) {
-            has_changed = true;
-            write(&drop_in, &if old.is_empty() { text.clone() } else { old + &assertion(dir) });
-        }
-    }
-    if has_changed {
-        ask_systemd(&["daemon-reload"]).await;
-    }
-    edit(existing_drop_ins(job), BTreeSet::clear).await;
+    let drop_ins = bound_units(job).await.into_iter().map(|unit| drop_in_dir(&unit).join("wardroom-files.conf"));
+    log_failure(edit(job, drop_ins.collect(), LEFT_PREFIX, |guarded| guarded.extend([dir.to_owned()])).await);
+    log_failure(edit(job, existing_drop_ins(job), REVOKED_PREFIX, BTreeSet::clear).await);
+}
+
+pub(super) async fn reload_systemd(job: &Job) -> Result<(), ReloadError> {
+    let command = ["systemctl", "daemon-reload"].map(str::to_owned);
+    run_command(&command, job, RELOAD_TIMEOUT, drop).await.map_err(ReloadError::DaemonReload)
 }
 
 /// The services that depend directly on the files.
@@ -93,7 +92,13 @@ fn existing_drop_ins(job: &Job) -> Vec<PathBuf> {
     entries.map(|entry| drop_in(job, &entry.path())).filter(|path| path.exists()).collect()
 }
 
-async fn edit(drop_ins: Vec<PathBuf>, change: impl Fn(&mut BTreeSet<PathBuf>)) {
+/// Changes the paths that the drop-ins assert. `prefix` is the text before their assertions.
+async fn edit(
+    job: &Job,
+    drop_ins: Vec<PathBuf>,
+    prefix: &str,
+    change: impl Fn(&mut BTreeSet<PathBuf>),
+) -> Result<(), ReloadError> {
     let mut has_changed = false;
     for drop_in in drop_ins {
         let old = parse(&fs::read_to_string(&drop_in).unwrap_or_default());
@@ -101,12 +106,11 @@ async fn edit(drop_ins: Vec<PathBuf>, change: impl Fn(&mut BTreeSet<PathBuf>)) {
         change(&mut new);
         if new != old {
             has_changed = true;
-            save(&drop_in, &new);
+            let path = drop_in.display().to_string();
+            save(&drop_in, prefix, &new).map_err(|source| ReloadError::DropIn { path, source })?;
         }
     }
-    if has_changed {
-        ask_systemd(&["daemon-reload"]).await;
-    }
+    if has_changed { reload_systemd(job).await } else { Ok(()) }
 }
 
 fn parse(text: &str) -> BTreeSet<PathBuf> {
@@ -117,22 +121,17 @@ fn assertion(path: &Path) -> String {
     format!("{ASSERTION}{}\n", path.to_string_lossy().replace('%', "%%"))
 }
 
-fn save(drop_in: &Path, paths: &BTreeSet<PathBuf>) {
+fn save(drop_in: &Path, prefix: &str, paths: &BTreeSet<PathBuf>) -> io::Result<()> {
     if paths.is_empty() {
-        return log_failure(drop_in, fs::remove_file(drop_in));
+        return fs::remove_file(drop_in);
     }
     let assertions: String = paths.iter().map(|path| assertion(path)).collect();
-    // With `Restart=no`, a crash stays a failure, and does not depend on systemd checking the assertions again.
-    write(drop_in, &format!("{HEADER}[Service]\nRestart=no\n[Unit]\n{assertions}"));
+    fs::create_dir_all(drop_in.parent().unwrap_or(drop_in))?;
+    fs::write(drop_in, format!("{prefix}{assertions}"))
 }
 
-fn write(drop_in: &Path, text: &str) {
-    let has_dir = fs::create_dir_all(drop_in.parent().unwrap_or(drop_in));
-    log_failure(drop_in, has_dir.and_then(|()| fs::write(drop_in, text)));
-}
-
-fn log_failure(drop_in: &Path, result: io::Result<()>) {
+fn log_failure(result: Result<(), ReloadError>) {
     if let Err(error) = result {
-        tracing::error!(%error, path = %drop_in.display(), "cannot change whether the unit may start without files");
+        tracing::error!(%error, "cannot change whether a unit may start without its files");
     }
 }
