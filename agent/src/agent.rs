@@ -161,6 +161,11 @@ impl Agent {
         self.session.instructions.subscribe()
     }
 
+    /// Waits until the managers have stored everything that this worker has to report.
+    pub async fn wait_until_acknowledged(&self) {
+        self.session.shared.outbox.wait_until_acknowledged().await;
+    }
+
     /// Waits until one of the tasks has failed, and returns why.
     pub(crate) async fn task_failure(&self) -> String {
         self.session.shared.outbox.wait_for_failure().await
@@ -191,7 +196,7 @@ impl Agent {
 
             let has_session = self.session.served_by.borrow().is_some();
             if has_session {
-                let _ = timeout(LAST_REPORT_TIMEOUT, shared.outbox.wait_until_acknowledged()).await;
+                let _ = timeout(LAST_REPORT_TIMEOUT, self.wait_until_acknowledged()).await;
             }
             self.stop.cancel();
             // Ignore the result: a panic in this task has been reported already.

@@ -114,8 +114,14 @@ pub(crate) async fn worker(number: usize, world: Rc<World>) -> turmoil::Result {
         let tls = machine.credentials.tls(Arc::clone(&machine.clock) as Arc<dyn Clock>);
         match Agent::start(config(&machine, &world), tls, dependencies) {
             Ok(running) => {
-                let process = RunningWorker { served_by: running.served_by(), instructions: running.instructions() };
-                world.workers.borrow_mut().insert(number, process);
+                let (served_by, instructions) = (running.served_by(), running.instructions());
+                world
+                    .workers
+                    .borrow_mut()
+                    .insert(number, RunningWorker { served_by, instructions, has_reported: false });
+                running.served_by().wait_for(Option::is_some).await?;
+                running.wait_until_acknowledged().await;
+                world.workers.borrow_mut().entry(number).and_modify(|process| process.has_reported = true);
                 return std::future::pending().await;
             }
             // The worker must not start while files of its previous process remain. As a supervisor would, start it

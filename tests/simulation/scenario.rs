@@ -48,6 +48,8 @@ pub(crate) const ONCE_FAILED: &[(Scenario, &[u64])] = &[
     (Scenario::ForcedRemoval, &[1_798_718_216_353]),
     // On a full tmpfs, the link to a revoked file stayed after one failed attempt to erase it.
     (Scenario::Plain, &[1_798_874_881_281]),
+    // The cluster counted as stable while a restarted worker's inventory was still in the leader's log.
+    (Scenario::ForcedRemoval, &[1_799_092_376_496]),
 ];
 
 impl Scenario {

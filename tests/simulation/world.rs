@@ -60,6 +60,8 @@ pub(crate) struct RunningWorker {
     /// The manager that it has a session with.
     pub(crate) served_by: watch::Receiver<Option<String>>,
     pub(crate) instructions: watch::Receiver<Instructions>,
+    /// Whether the managers have stored the first inventory of this process.
+    pub(crate) has_reported: bool,
 }
 
 /// A running manager process, as the checks see it between two steps.

@@ -41,9 +41,12 @@ fn unsettled_worker(world: &World, state: &State) -> Option<String> {
         let machine = &world.cluster.workers[*number];
         let name = &machine.name;
         if state.nodes().contains_key(&NodeId::new(&machine.node_id)) {
-            // Until a worker that has started again has a session, the managers do not know that its files are gone.
             if process.served_by.borrow().is_none() {
                 return Some(format!("worker {name} has no session"));
+            }
+            // Until then, the managers do not know that the files of a restarted worker are gone.
+            if !process.has_reported {
+                return Some(format!("the inventory of worker {name} is not committed"));
             }
         } else if process.instructions.borrow().removed.is_none() {
             return Some(format!("worker {name} does not know that it was removed"));
