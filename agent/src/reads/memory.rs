@@ -346,13 +346,14 @@ impl Memory {
 
     fn record_read(&mut self, file: FileId, opener: Opener, sighting: &Sighting) {
         let mut holders = None;
+        let is_by_systemd = sighting.process.is_some_and(|process| process.pid == 1);
         for key in self.files.get(&file).into_iter().flatten() {
             let Some(place) = self.places.get(key) else { continue };
             let Some(entries) = self.entries.get_mut(place) else { continue };
             let Some(position) = entries.iter().position(|entry| entry.key == *key) else { continue };
             let (earlier, [entry, ..]) = entries.split_at_mut(position) else { continue };
             entry.was_read = true;
-            entry.has_variables |= sighting.process.is_some_and(|process| process.pid == 1);
+            entry.has_variables |= is_by_systemd;
             for holder in
                 holders.get_or_insert_with(|| entry.holders_after_read(file, opener, sighting, &ProcFs::default()))
             {
@@ -365,9 +366,10 @@ impl Memory {
                         has_changed = old.holders.insert(Holder { reread_at: Some(sighting.at), ..holder.clone() });
                     }
                 }
-                for old in earlier.iter_mut().filter(|old| old.holders.iter().any(|other| other.scope == holder.scope))
-                {
-                    has_changed |= old.reloaded.insert(holder.scope.clone());
+                // systemd reads for the unit that it starts, but all units with that `EnvironmentFile=` are suspected.
+                for old in earlier.iter_mut().filter(|_| !is_by_systemd) {
+                    let is_holder = old.holders.iter().any(|other| other.scope == holder.scope);
+                    has_changed |= is_holder && old.reloaded.insert(holder.scope.clone());
                 }
                 if has_changed {
                     self.to_check.insert(place.clone());

@@ -163,7 +163,8 @@ fn receipt(file_record: &v1::FileRecord) -> String {
         return "inserted by its template".to_owned();
     }
 
-    let message = &file_record.message;
+    let programs = file_record.memory.as_ref().filter(|copy| !copy.ends_with_task);
+    let message = &programs.map_or(file_record.message.clone(), |copy| format!("{} may have the value", copy.location));
     match receipt_label(file_record) {
         Some(label) if message.is_empty() => label.to_owned(),
         Some(label) => format!("{label} ({message})"),
