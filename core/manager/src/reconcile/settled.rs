@@ -25,7 +25,11 @@ pub(crate) fn program_failure(state: &State, task: &Task) -> Option<String> {
     // A failed hook also marks the files that have changed as failed.
     let mut records = state.file_records_of_task(&task.id);
     let has_failed_file = records.any(|(_, record)| record.state == FileRecordState::Failed && !record.erasure_pending);
-    (has_applied_files(state, task) || (is_running_idle(task) && has_failed_file)).then_some(reason)
+    // Until the worker has answered for every file, the failure is that of an earlier change.
+    let has_receipt = |file| verified_since_ms(state, task, file).is_some() || has_failed_receipt(state, task, file);
+    let has_answered =
+        is_running_idle(task) && task.files.iter().all(has_receipt) && state.files_being_removed(task).next().is_none();
+    (has_applied_files(state, task) || (has_answered && has_failed_file)).then_some(reason)
 }
 
 pub(crate) fn is_on_trial(state: &State, task: &Task) -> bool {
@@ -79,9 +83,12 @@ fn is_only_syncing_rotations(state: &State, task: &Task) -> bool {
 
 /// Whether the task copies secrets into a Docker Swarm, and has reported that it could not do so with `file`.
 fn is_refused_by_swarm(state: &State, task: &Task, file: &SecretFile) -> bool {
+    state.syncs_swarm(task) && has_failed_receipt(state, task, file)
+}
+
+fn has_failed_receipt(state: &State, task: &Task, file: &SecretFile) -> bool {
     let mut file_records = state.file_records_of_task(&task.id);
-    state.syncs_swarm(task)
-        && file_records.any(|(key, record)| key.matches_file(file) && record.state == FileRecordState::Failed)
+    file_records.any(|(key, record)| key.matches_file(file) && record.state == FileRecordState::Failed)
 }
 
 /// Whether the task is running, and has finished passing the latest version of `secret` on to its programs or its

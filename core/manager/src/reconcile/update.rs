@@ -71,23 +71,21 @@ fn state_after_failure(
     action: FailureAction,
     task: &Task,
 ) -> Option<(UpdateState, String)> {
+    let cause = program_failure(queue.state, task).map(|cause| format!(": {cause}")).unwrap_or_default();
+    let message = |outcome: &str| format!("{outcome} due to failure or early termination of task {}{cause}", task.id);
     let outcome = match action {
         FailureAction::Continue => return None,
         // A rollback that fails cannot be rolled back in turn, so it is paused.
         FailureAction::Pause | FailureAction::Rollback if status.state == UpdateState::RollbackStarted => {
-            (UpdateState::RollbackPaused, failure_message("rollback paused", task))
+            (UpdateState::RollbackPaused, message("rollback paused"))
         }
-        FailureAction::Pause => (UpdateState::Paused, failure_message("update paused", task)),
+        FailureAction::Pause => (UpdateState::Paused, message("update paused")),
         FailureAction::Rollback => match obstacle_to_rollback(queue.state, queue.service) {
-            None => (UpdateState::RollbackStarted, failure_message("update rolled back", task)),
-            Some(obstacle) => (UpdateState::Paused, format!("{}; {obstacle}", failure_message("update paused", task))),
+            None => (UpdateState::RollbackStarted, message("update rolled back")),
+            Some(obstacle) => (UpdateState::Paused, format!("{}; {obstacle}", message("update paused"))),
         },
     };
     Some(outcome)
-}
-
-fn failure_message(outcome: &str, task: &Task) -> String {
-    format!("{outcome} due to failure or early termination of task {}", task.id)
 }
 
 /// Whether the update has reached every task. Each replica must be stably healthy, failed or stopped for good, and no
