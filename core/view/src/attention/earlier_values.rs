@@ -120,7 +120,7 @@ pub(super) fn report_programs_without_task(view: &ClusterView, findings: &mut Fi
     for ((service, secret_id), programs) in programs {
         let (programs, name) = (Vec::from_iter(programs).join("; "), secret_name(view, secret_id));
         let (suffix, value, why) = if has_current_value(view, secret_id) {
-            ("no-task", "an earlier", "its task has ended; if the program uses the secret, stop or restart it")
+            ("no-task", "an earlier", "its task has ended; stop it, or give this machine the secret again")
         } else {
             ("revoked", "a revoked", "the file is erased; if the program uses the secret, stop it")
         };

@@ -23,16 +23,24 @@ pub async fn run(references: &[String], session: &mut Session) -> Result<(), Rep
         if !session.approve(Ask::Never, Calls::of(&message), plan(reference, session)).await? {
             return Ok(None);
         }
-        let syncs_to_swarm =
-            session.find::<v1::Service>(reference).await.is_ok_and(|service| swarm::is_sync_service(&service));
+        let service = session.find::<v1::Service>(reference).await.unwrap_or_default();
         let answer = session.call_about(message, Kind::Service, reference).await?;
-        if syncs_to_swarm {
+        for text in stopped_units(&service, " on its machines") {
+            session.output.warn(&text);
+        }
+        if swarm::is_sync_service(&service) {
             session.output.note(&format!("the Docker Swarm {SYNCED_SECRETS_REMAIN}"));
         }
         session.output.done(format!("removed service {reference}"));
         Ok(Some(answer.id))
     })
     .await
+}
+
+/// Unlike a task's own program, a unit does not obviously end with the service.
+fn stopped_units(service: &v1::Service, on_hosts: &str) -> Vec<String> {
+    let units = service.spec.iter().filter_map(v1::ServiceSpec::reload_hook).flat_map(v1::Reload::restarted_units);
+    units.map(|unit| format!("unit {unit} stops{on_hosts}, with any dependent units")).collect()
 }
 
 async fn plan(reference: &str, session: &Session) -> Result<Plan, Report> {
@@ -63,8 +71,8 @@ pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &
             plan.step(PlanAction::Keep, DOCKER_SWARM, SYNCED_SECRETS_REMAIN);
         }
         let Some(spec) = &service.spec else { continue };
-        for unit in spec.reload_hook().iter().flat_map(|hook| hook.restarted_units()).filter(|_| !tasks.is_empty()) {
-            plan.warn(format!("unit {unit} stops{on_hosts}, with any dependent units"));
+        for text in stopped_units(service, &on_hosts).into_iter().filter(|_| !tasks.is_empty()) {
+            plan.warn(text);
         }
         secrets.extend(spec.grants.iter().map(|grant| (&grant.secret_name, &grant.secret_id)));
         let Some(run) = &spec.run else { continue };
