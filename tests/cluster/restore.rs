@@ -213,14 +213,20 @@ fn a_value_that_was_stored_again_reaches_all_workers_without_the_backups_value()
     if !namespaces_or_skip("a_value_that_was_stored_again_reaches_all_workers_without_the_backups_value") {
         return;
     }
+    store_a_value_again_after(|_| ());
+    // As after a reboot, the workers have tasks that the backup does not know.
+    store_a_value_again_after(|machines| drop(machines.named("m1").run(&["service", "update", "--force", "web"]).ok()));
+}
+
+fn store_a_value_again_after(change: impl Fn(&Machines)) {
     let machines = Machines::cluster(&["m1", "w1", "w2"]);
     let (manager, log) = (machines.named("m1"), machines.dir.path().join("seen"));
     manager.feed(&["secret", "create", "db", "-"], b"old\n").ok();
     let hook = format!("sh -c 'cat $WARDROOM_SECRETS_DIR/db >>{}'", log.display());
-    let create = "service create --name web --executor files --mode global --constraint node.role==worker --secret db \
-                  --update-monitor 1s --reload-cmd";
-    manager.run(&create.split(' ').chain([hook.as_str()]).collect::<Vec<_>>()).ok();
+    let create = "service create --name web --executor files --mode global --secret db --update-monitor 1s";
+    manager.run(&create.split(' ').chain(["--reload-cmd", &hook]).collect::<Vec<_>>()).ok();
     let backup = back_up(&machines);
+    change(&machines);
     for value in ["between\n", "newer\n"] {
         manager.feed(&["secret", "rotate", "db", "-", "--yes"], value.as_bytes()).ok();
     }
@@ -228,9 +234,12 @@ fn a_value_that_was_stored_again_reaches_all_workers_without_the_backups_value()
     restore(&machines, &backup).ok();
     until("both have reported", || (manager.run(&["status"]).out.matches("backup: db@3").count() == 2).then_some(()));
 
+    let has_seen = |value| std::fs::read_to_string(&log).unwrap().ends_with(value).then_some(());
+    until("the manager's task has the backup's value", || has_seen("old\n"));
     std::fs::write(&log, "").unwrap();
     manager.feed(&["secret", "rotate", "db", "-", "--yes", "--detach"], b"newer\n").ok();
+    until("that task does not wait for the workers", || has_seen("newer\n"));
     manager.run(&["swarm", "update", "--old-cluster-gone", "--yes"]).ok();
     until("the rotation is done", || manager.run(&["rotation", "ls"]).out.contains("done").then_some(()));
-    assert_eq!(std::fs::read_to_string(&log).unwrap(), "newer\nnewer\n");
+    assert_eq!(std::fs::read_to_string(&log).unwrap(), "newer\n".repeat(3));
 }

@@ -320,6 +320,10 @@ fn progress_of_changed_task<'a>(
     if task.node.is_none() && is_files_task && suitable_nodes(queue.state, queue.service).next().is_some() {
         return SlotProgress::Stopped;
     }
+    // Its worker gets nothing until the restore is confirmed. A rotation still has to reach the others.
+    if queue.is_ahead_of_restore(task) && running_update(queue.service).is_none() {
+        return SlotProgress::Stopped;
+    }
     let Some(settled_at_ms) = queue.settled_at_ms(task, rollout.started_at_ms, rollout.monitor_ms) else {
         // The task is not healthy, which normally holds up the rollout. But while a failed secret version is being
         // reverted, a task that has no node yet could keep the other tasks on that version indefinitely. Report it as

@@ -195,7 +195,16 @@ impl<'a> RolloutQueue<'a> {
     }
 
     fn version_to_start_with(&self, grant: &Grant) -> Option<&'a Version> {
+        if self.state.running_rotation(&grant.secret).is_some_and(|rotation| self.repairs_restore(rotation)) {
+            return self.state.granted_version(grant);
+        }
         self.version_during_first_trial(grant).or_else(|| self.version_for_new_task(grant))
+    }
+
+    /// Whether the rotation began before a restore was confirmed. The backup's value is then no safe one to start with.
+    fn repairs_restore(&self, rotation: &Rotation) -> bool {
+        let is_unconfirmed = self.state.outside_held_since_ms().is_some();
+        !rotation.paused && (is_unconfirmed || rotation.started_at_ms < self.state.restore_confirmed_at_ms())
     }
 
     /// The previous version of the granted secret, if host programs have got the new one and none has passed with it.
@@ -251,7 +260,7 @@ impl<'a> RolloutQueue<'a> {
 
     /// Whether the task's worker has newer values than the restored state lists for it. Such a task waits for no turn:
     /// that would not keep its files as they are, but replace them with those of the backup.
-    fn is_ahead_of_restore(&self, task: &Task) -> bool {
+    pub(crate) fn is_ahead_of_restore(&self, task: &Task) -> bool {
         task.node.as_ref().is_some_and(|node| self.state.keeps_newer_values(node))
     }
 
