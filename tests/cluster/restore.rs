@@ -196,6 +196,7 @@ fn a_worker_keeps_a_value_from_after_the_backup_until_the_restore_is_confirmed()
     assert!(manager.run(&["swarm", "update", "--old-cluster-gone", "--plan"]).ok().contains("lose db@2"));
     manager.feed(&["secret", "rotate", "db", "-", "--yes", "--detach"], b"newest").ok();
     assert!(names_value(), "the reused number is another version");
+    assert!(manager.run(&["status"]).out.contains("db@2 (rotated here since)"));
     assert_eq!(std::fs::read(&file).unwrap(), b"newer");
 
     manager.run(&["swarm", "update", "--old-cluster-gone"]).refused(2, &["--yes"]);

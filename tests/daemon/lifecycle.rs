@@ -56,7 +56,9 @@ fn machines_join_with_a_token_and_leave() {
     until("all are ready", || (hostnames(&manager, |row| row["status"] == "ready").len() == 3).then_some(()));
 
     second.run(&["swarm", "leave"]).refused(7, &["leaves 1 managers out of 2", "--force-new-cluster"]);
-    assert_eq!(worker.run(&["swarm", "leave"]).ok(), "Node left the swarm.\n");
+    let left = worker.run(&["swarm", "leave"]);
+    assert!(left.err.contains("all tasks on this machine stop"), "{}", left.err);
+    assert_eq!(left.ok(), "Node left the swarm.\n");
     until("the worker is down", || (hostnames(&manager, |row| row["status"] == "down") == ["w1"]).then_some(()));
     worker.run(&["swarm", "leave"]).refused(7, &["This node is not part of a swarm"]);
 }

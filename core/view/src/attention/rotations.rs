@@ -41,7 +41,13 @@ pub(super) fn report_hold_after_restore(view: &ClusterView, findings: &mut Findi
 /// Reports the workers that a restored cluster leaves alone, because they have values that it does not know.
 pub(super) fn report_newer_values(view: &ClusterView, findings: &mut Findings) {
     for machine in copies::suspect_machines(view).filter(|machine| !machine.newer_values.is_empty()) {
-        let (hostname, values) = (&machine.hostname, copies::abbreviated_list(&machine.newer_values));
+        let describe = |value: &String| {
+            let mut rotations = view.rotations.values().filter(|rotation| rotation.started_at_ms > machine.since_ms);
+            let is_rotated = rotations.any(|rotation| value.starts_with(&format!("{}@", rotation.secret_name)));
+            if is_rotated { format!("{value} (rotated here since)") } else { value.clone() }
+        };
+        let values: Vec<String> = machine.newer_values.iter().map(describe).collect();
+        let (hostname, values) = (&machine.hostname, copies::abbreviated_list(&values));
         let what = format!("{hostname} has values that are newer than the backup: {values}");
         findings
             .add(Severity::Warning, Check::OldCluster.finding_name(hostname), what, About::ALL_NODES)

@@ -236,6 +236,7 @@ pub async fn leave(force: bool, session: &mut Session) -> Result<(), Report> {
         return Ok(());
     }
     session.call_daemon(v1::LeaveRequest { force }).await?;
+    session.output.note(&format!("{}; other programs keep the values that they have read", super::plans::TASKS_STOP));
     session.output.line_or_json("Node left the swarm.", &json!({ "left": true }))
 }
 

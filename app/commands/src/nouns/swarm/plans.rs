@@ -129,6 +129,8 @@ fn lock_plan(view: &ClusterView, connected_id: &str, is_embedded: bool) -> Plan 
     plan
 }
 
+pub const TASKS_STOP: &str = "all tasks on this machine stop, with the units that are bound to their files";
+
 /// Plans `swarm leave`. The plan is based on what this machine's daemon knows, because the machine may be a worker,
 /// which can't read the cluster's state.
 pub async fn leave(force: bool, session: &Session) -> Result<Plan, Report> {
@@ -146,7 +148,7 @@ pub async fn leave(force: bool, session: &Session) -> Result<Plan, Report> {
         plan.refuse("this node is not part of a swarm");
         return Ok(plan);
     }
-    plan.step(PlanAction::Cut, "tasks", "all tasks on this machine stop");
+    plan.step(PlanAction::Cut, "tasks", TASKS_STOP);
     plan.step(PlanAction::Erase, "secret files", "all on this machine");
     plan.step(PlanAction::Destroy, "identity", "the key and certificate of this node");
     if info.role() == Role::Manager {
