@@ -139,6 +139,8 @@ fn a_rotation_in_a_docker_swarm_changes_all_services_or_none() {
         .run(&["secret", "rotate", "db", &file(dir.path(), "bad"), "--yes"])
         .refused(1, &["the tasks of web fail with this version", "non-zero exit (3)"]);
     assert_eq!(swarm.held(), ["two"; 3]);
+    let previous = swarm.docker(&["service", "inspect", "web", "api", "--format", "{{json .PreviousSpec}}"]).ok();
+    assert!(!previous.contains("db_v3"), "a rollback of a service would restore the bad value: {previous}");
 
     // Kills the command during a rotation. The first rotation is then resumed, the second one cancelled.
     for (action, phase, value) in [("resume", "done", "three"), ("cancel", "rolled back", "three")] {

@@ -299,6 +299,14 @@ async fn move_services(
     for (service, mut entry) in rotation.services() {
         let name = &service.spec.name;
         match rotation.next_step(service, &entry) {
+            Step::Done if rotation.could_return_to_failed_version(service) => {
+                match deployments::drop_previous_spec(engine, service).await {
+                    Ok(_) => has_changed = true,
+                    Err(error) => {
+                        waits.push(wait_progress(format!("{name}: {error}"), timers.check_stalled(docker, service)));
+                    }
+                }
+            }
             // `has_settled` is about the new version, so a rollback does not set it.
             Step::Done if is_rollback => {}
             Step::Done => entry.has_settled = true,

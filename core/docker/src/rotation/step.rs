@@ -99,6 +99,13 @@ impl<'a> Rotation<'a> {
             && deployments::update_in_progress(self.docker, service).is_some()
     }
 
+    /// Whether `docker service rollback` would give the service the version that this rotation has taken back.
+    pub(super) fn could_return_to_failed_version(self, service: &Service) -> bool {
+        self.journal.is_rollback()
+            && service.previous_spec_has_version(self.new_id)
+            && deployments::update_in_progress(self.docker, service).is_none()
+    }
+
     /// Whether this rotation was the last to write the service's spec.
     pub(crate) fn is_own_update(self, service: &Service) -> bool {
         deployments::wardroom_update_author(service) == Some(&self.journal.id)

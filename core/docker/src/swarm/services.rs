@@ -149,6 +149,9 @@ fn check_rollback(snapshot: &SwarmSnapshot, service: &objects::Service) -> Resul
         if version.is_revoked() {
             return Err(rollback_refusal(name, &previous.name, "is revoked"));
         }
+        if version.journal.as_ref().is_some_and(|journal| journal.is_rollback()) {
+            return Err(rollback_refusal(name, &previous.name, "was rolled back"));
+        }
         if secret.current().is_some_and(|current| current.docker.id == previous.id) {
             continue;
         }
