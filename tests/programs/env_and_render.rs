@@ -55,6 +55,17 @@ fn a_program_gets_the_variables_of_an_imported_env_file() {
 }
 
 #[test]
+fn a_failed_import_names_the_values_that_stay() {
+    let demo = Demo::empty(&binary());
+    let import = |text: &str| demo.feed(&["env", "import", "app", "-", "--yes"], text.as_bytes());
+    import("A=good\nB=first\n").ok();
+    let create = "service create --name web --executor files --secret app.A --update-monitor 1s --reload-cmd";
+    let hook = "sh -c 'grep -q good $WARDROOM_SECRETS_DIR/app.A'";
+    demo.run(&create.split(' ').chain([hook]).collect::<Vec<_>>()).ok();
+    import("A=bad\nB=second\n").refused(1, &["rolled back", "stay in use: app.B_v2"]);
+}
+
+#[test]
 fn a_rendered_configuration_follows_a_rotation() {
     let demo = Demo::empty(&binary());
     demo.feed(&["secret", "create", "db", "-"], b"one").ok();

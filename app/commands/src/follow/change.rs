@@ -150,13 +150,22 @@ pub async fn wait(
 
 /// Waits for the rotations that a command has started together, and fails with the errors of all that did not succeed.
 pub async fn wait_for_rotations(started: &[RotateSecretResponse], session: &Session) -> Result<(), Report> {
-    let (mut watch, mut errors) = (Watch::default(), Vec::new());
-    for answer in started.iter().filter(|answer| !answer.rotation_id.is_empty()) {
+    let (mut watch, mut errors, mut kept) = (Watch::default(), Vec::new(), Vec::new());
+    for answer in started {
+        if answer.rotation_id.is_empty() {
+            kept.extend((answer.version > 0).then_some(answer.version_name.as_str()));
+            continue;
+        }
         let change = Change::Rotation { id: answer.rotation_id.clone(), secret_id: String::new(), is_cancelled: false };
         let show = |_: &_, verdict: &_| show_progress(verdict, session);
         let verdict = watch.wait(&change, answer.index, "wardroom rotation ls", session, show).await?;
         session.output.notes(&verdict.notes);
-        batch::collect_error(&mut errors, verdict.into_result())?;
+        let result = verdict.into_result().inspect(|()| kept.push(&answer.version_name));
+        batch::collect_error(&mut errors, result)?;
+    }
+    if !errors.is_empty() && !kept.is_empty() {
+        let kept = kept.join(", ");
+        session.output.warn(&format!("each secret rotates by itself, so these new values stay in use: {kept}"));
     }
     batch::combine_errors(errors)
 }
