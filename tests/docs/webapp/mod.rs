@@ -152,7 +152,10 @@ fn drill_leak(site: &Site) {
 /// Types the example that starts with `first`, and then the example that all three ways share.
 fn clean_up(site: &Site, first: &str) {
     let examples = Site::examples(CLEAN_UP);
-    site.ok(examples.iter().find(|example| example.starts_with(first)).unwrap());
+    let script = format!("set -e\n{}", examples.iter().find(|example| example.starts_with(first)).unwrap());
+    // `docker stack rm` does not wait for the tasks before it removes their network, and then has to be repeated.
+    let attempt = || Some(CommandOutput::from(site.shell(&script).output().unwrap()));
+    until("the network is released", || attempt().filter(|result| !result.err.contains("is in use by task"))).ok();
     site.ok(examples.last().unwrap());
     for kind in ["secret", "service"] {
         assert_eq!(site.ok(&format!("wardroom {kind} ls --quiet")), "", "a {kind} is left");
