@@ -6,6 +6,7 @@ use std::os::unix::net::UnixListener;
 use harness::daemon::Daemon;
 use harness::process::CommandOutput;
 use harness::until::until;
+use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tempfile::{NamedTempFile, TempDir};
 
@@ -257,6 +258,34 @@ fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
     assert!(revoked.contains("Raft log, which cannot be checked"), "{revoked}");
     assert_eq!(site.swarm.held(), [""; 0]);
     assert_eq!(site.stored(), [""; 0]);
+}
+
+#[test]
+fn a_foreign_value_under_a_synced_name_is_a_failure_and_reopens_the_leak() {
+    let Some(site) = Site::or_skip("a foreign value in a synced Docker Swarm") else { return };
+    site.feed("secret create password -", "one").ok();
+    site.line(&format!("{CREATE} --name sync --secret source=password,target=db")).ok();
+    site.feed("secret rotate password - --erase-old --yes", "two").ok();
+    site.await_output("secret exposure password@1", "(closed)");
+
+    // The sync would replace the value, unless the deployment is paused before it looks.
+    std::fs::write(site.path("value"), "one").unwrap();
+    until("the base name is back", || (site.stored().len() == 2).then_some(()));
+    let signal = |signal| kill_process(Pid::from_raw(site.daemon.pid().cast_signed()).unwrap(), signal).unwrap();
+    signal(Signal::STOP);
+    site.docker("secret rm db");
+    site.docker(&format!("secret create db {}", site.path("value")));
+    site.swarm.service("web", "1", IDLE);
+    site.await_held(&["one"]);
+    site.swarm.pause_deployment("web");
+    signal(Signal::CONT);
+    site.await_output("status", "web has an unknown value");
+    assert!(!site.line("secret exposure password@1").out.contains("(closed)"));
+
+    site.docker("service rollback --detach web");
+    site.await_held(&["two"]);
+    site.await_output("secret exposure password@1", "(closed)");
+    until("the failure is over", || (site.line("status --fail-on failure").code == 0).then_some(()));
 }
 
 #[test]

@@ -8,11 +8,12 @@ use wardroom_engine::EngineError;
 
 use super::cleanup::CleanupSituation;
 use super::{Progress, SwarmSync, SyncedFile};
-use crate::owner::{OwnerLabel, ValueId};
+use crate::names::display_name;
+use crate::owner::{OWNER_LABEL, OwnerLabel, ValueId};
 use crate::revoked_names;
 use crate::rotation::RotationError;
 use crate::snapshot::EngineObjects;
-use crate::snapshot::versions::VersionedSecret;
+use crate::snapshot::versions::{Version, VersionedSecret};
 
 /// Why an attempt to sync one secret into the Docker Swarm has failed.
 #[derive(Debug, thiserror::Error)]
@@ -33,7 +34,7 @@ pub(super) enum SecretState {
     Changed,
     /// A rotation of the secret cannot continue yet, for example because a service's new tasks are still starting.
     Waiting(Progress),
-    /// The secret's new value could not be stored in the Swarm, or was rolled back. The text is the reason.
+    /// The secret's value could not be stored in the Swarm, was rolled back, or was displaced. The text is the reason.
     Refused(String),
     /// Nothing has to be written to the Swarm or cleaned up for this secret at the moment.
     InSync,
@@ -158,7 +159,26 @@ impl SwarmSync {
             revoked_names::remove(&self.swarm.engine, &secret.name).await?;
         }
         self.set_sync_stage(file, SyncStage::Finished);
-        Ok(SecretState::InSync)
+        Ok(self.use_of_unknown_value(docker, secret).map_or(SecretState::InSync, SecretState::Refused))
+    }
+
+    /// Describes a service with a value that another client has stored under the base name. It may be a leaked one.
+    fn use_of_unknown_value(&self, docker: &EngineObjects, secret: &VersionedSecret) -> Option<String> {
+        let is_foreign = |version: &&Version| {
+            self.copies.values_of(version).is_empty() && !version.labels().contains_key(OWNER_LABEL)
+        };
+        let name = display_name(&secret.name);
+        let id =
+            &secret.stored_versions().filter(is_foreign).find(|version| version.docker.spec.name == name)?.docker.id;
+        let service = docker.services.iter().find(|service| {
+            service.spec.has_version(id)
+                || docker.tasks_of(&service.id).any(|task| task.has_container() && task.has_version(id))
+        })?;
+        Some(format!(
+            "{} has an unknown value, because {name} was created again, as by a stack's `file:`; wardroom replaces it once \
+             no deployment of that service is running or paused",
+            service.spec.name
+        ))
     }
 
     /// Records `stage` as the progress of copying `file` into the Swarm. Also forgets the rotation id stored for
