@@ -195,10 +195,17 @@ impl<'a> RolloutQueue<'a> {
     }
 
     fn version_to_start_with(&self, grant: &Grant) -> Option<&'a Version> {
-        if self.state.running_rotation(&grant.secret).is_some_and(|rotation| self.repairs_restore(rotation)) {
+        let rotation = self.state.running_rotation(&grant.secret);
+        if rotation.is_some_and(|rotation| self.repairs_restore(rotation) || self.has_reached_swarm(rotation)) {
             return self.state.granted_version(grant);
         }
         self.version_during_first_trial(grant).or_else(|| self.version_for_new_task(grant))
+    }
+
+    /// Whether a sync task has had the new version. With the previous one, its successor would undo that in the Swarm.
+    fn has_reached_swarm(&self, rotation: &Rotation) -> bool {
+        self.service.spec.run.executor.is_swarm()
+            && self.tasks().any(|task| has_version(task, &rotation.secret, rotation.to))
     }
 
     /// Whether the rotation began before a restore was confirmed. The backup's value is then no safe one to start with.

@@ -101,6 +101,19 @@ fn a_rotation_and_its_rollback_wait_until_the_swarm_has_followed() {
 }
 
 #[test]
+fn an_update_of_the_sync_does_not_undo_a_running_rotation() {
+    let (mut cluster, task) = synced();
+    cluster.rotate("db");
+    cluster.rounds();
+    cluster.update("sync", |spec| spec.run.executor = Executor::Swarm { take_over: true });
+    cluster.rounds();
+    cluster.report(&task, TaskState::Shutdown);
+    cluster.rounds();
+    assert_ne!(cluster.task_on("w2"), task);
+    assert_eq!(cluster.versions("db"), [2]);
+}
+
+#[test]
 fn a_blocked_rotation_holds_up_neither_another_one_nor_an_update() {
     let (mut cluster, task) = synced();
     cluster.apply(Command::RaiseFormat { format: 8 });
