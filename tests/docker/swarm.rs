@@ -338,7 +338,7 @@ fn containers_with_a_revoked_secret_are_listed_until_they_stop() {
 
     swarm.run(&["secret", "revoke", "leak", "--yes", "--detach"]).ok();
     // The new task is not healthy without the secret, so Docker does not replace the other one.
-    let reason = "needy fails without the secret";
+    let reason = "to stop it, run `docker service scale needy=0`";
     until("the reason is known", || {
         let holders = swarm.run(&["secret", "holders", "leak"]).ok();
         (holders.contains("erasure not confirmed") && holders.contains(reason)).then_some(())

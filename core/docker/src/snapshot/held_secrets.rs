@@ -67,10 +67,15 @@ pub(crate) fn why_still_running(docker: &EngineObjects, task: &Task, version_id:
     let failed_replacements =
         docker.tasks_of(&task.service_id).filter(|other| other.has_failed() && !other.has_version(version_id));
     match failed_replacements.max_by_key(|other| other.status.timestamp.unix_ms) {
-        Some(last_failure) => format!(
-            "Docker does not replace it, because {} fails without the secret: {}",
-            service.spec.name, last_failure.status.error
-        ),
+        Some(last_failure) => {
+            let (name, error) = (&service.spec.name, &last_failure.status.error);
+            let stop =
+                if service.spec.mode.replicas().is_some() { format!("scale {name}=0") } else { format!("rm {name}") };
+            format!(
+                "Docker does not replace it, because {name} fails without the secret: {error}; to stop it, run \
+                 `docker service {stop}`"
+            )
+        }
         None => String::new(),
     }
 }

@@ -11,6 +11,7 @@ use super::plan::warning;
 use super::{CallResult, Swarm, not_found};
 use crate::names::{CONFIG_PREFIX, VersionName, is_internal_label};
 use crate::objects::{self, FileChange, Reference, change_files};
+use crate::rotation_journal::Journal;
 use crate::service_spec::reference_json;
 use crate::snapshot::SwarmSnapshot;
 use crate::snapshot::versions::{Version, VersionedSecret};
@@ -149,7 +150,7 @@ fn check_rollback(snapshot: &SwarmSnapshot, service: &objects::Service) -> Resul
         if version.is_revoked() {
             return Err(rollback_refusal(name, &previous.name, "is revoked"));
         }
-        if version.journal.as_ref().is_some_and(|journal| journal.is_rollback()) {
+        if version.journal.as_ref().is_some_and(Journal::is_rollback) {
             return Err(rollback_refusal(name, &previous.name, "was rolled back"));
         }
         if secret.current().is_some_and(|current| current.docker.id == previous.id) {
