@@ -206,7 +206,8 @@ impl<'a> Rotation<'a> {
             return Step::Done;
         }
 
-        if is_own_update && entry.update_count < UPDATES_MAX && self.awaits_abandoned_task(service) {
+        let needs_another_write = self.awaits_abandoned_task(service) || self.has_forgotten_task(service);
+        if is_own_update && entry.update_count < UPDATES_MAX && needs_another_write {
             return self.retry_update_or_wait(service);
         }
 
@@ -232,6 +233,13 @@ impl<'a> Rotation<'a> {
                 .docker
                 .tasks_of(&service.id)
                 .any(|task| task.created_at.unix_ms >= service.last_update_ms() && is_abandoned(task))
+    }
+
+    /// Whether Docker has completed the update, but left an old task beside its successor. It does so with
+    /// `start-first` if the first successor's node is removed.
+    fn has_forgotten_task(self, service: &Service) -> bool {
+        let UpdateProgress { settled, wanted, .. } = self.update_progress(service);
+        service.update_status.state == "completed" && settled >= wanted && self.has_tasks_to_replace(service)
     }
 
     /// Counts the service's tasks that run stably, and finds a reason to show if the update is slow.

@@ -178,6 +178,13 @@ fn no_working_task_is_stopped_while_new_ones_fail() {
 }
 
 #[test]
+fn an_update_that_has_left_an_old_task_running_is_repeated() {
+    let tasks = ["new", "new", "old"].map(|secret| task(secret, "running"));
+    assert_eq!(step(&after_update(Phase::Rolling), moved_by("r1", "completed"), &tasks), "move");
+    assert_ne!(step(&after_update(Phase::Rolling), moved_by("r1", "completed"), &tasks[1..]), "move");
+}
+
+#[test]
 fn two_secrets_of_a_service_take_turns() {
     let journal = journal(Phase::Rolling);
     let moved = || web(spec("old", "r2 5"), spec("old", "r0 3"), "updating");
