@@ -175,8 +175,8 @@ impl SwarmSync {
                 || docker.tasks_of(&service.id).any(|task| task.has_container() && task.has_version(id))
         })?;
         Some(format!(
-            "{} has an unknown value, because {name} was created again, as by a stack's `file:`; wardroom replaces it once \
-             no deployment of that service is running or paused",
+            "{} has an unknown value, because {name} was created again, as by a stack's `file:`; wardroom replaces it \
+             once no deployment of that service is running or paused",
             service.spec.name
         ))
     }
