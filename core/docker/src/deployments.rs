@@ -72,9 +72,7 @@ impl fmt::Display for Obstacle {
         match self {
             Self::Deployment => f.write_str("is being deployed"),
             Self::Rollback => f.write_str("is being rolled back"),
-            Self::PausedDeployment => {
-                f.write_str("has a paused deployment; deploy it again, or use `docker service rollback`")
-            }
+            Self::PausedDeployment => f.write_str("has a paused deployment; deploy a version that works"),
             Self::PausedRollback => f.write_str("has a paused rollback; deploy it again"),
             Self::Starting => f.write_str("is starting tasks"),
             Self::FailingTasks => f.write_str(
