@@ -70,11 +70,9 @@ pub(crate) fn why_still_running(docker: &EngineObjects, task: &Task, version_id:
         Some(last_failure) => {
             let (name, error) = (&service.spec.name, &last_failure.status.error);
             let stop =
-                if service.spec.mode.replicas().is_some() { format!("scale {name}=0") } else { format!("rm {name}") };
-            format!(
-                "Docker does not replace it, because {name} fails without the secret: {error}; to stop it, run \
-                 `docker service {stop}`"
-            )
+                service.spec.mode.replicas().map(|_| format!("; to stop it, run `docker service scale {name}=0`"));
+            let stop = stop.unwrap_or_default();
+            format!("Docker does not replace it, because {name} fails without the secret: {error}{stop}")
         }
         None => String::new(),
     }
