@@ -150,20 +150,13 @@ pub(crate) fn a_reload_does_not_verify_variables(m1: &Machine) {
     assert!(m1.ok("wardroom why env env_key").contains("an earlier value may be in use on m1"));
 
     m1.ok("cp /etc/systemd/system/env.service /etc/systemd/system/twin.service");
-    let restart_reader = || {
-        m1.ok("systemctl restart env");
-        let inodes = r#"find /sys/fs/cgroup -path '*/system.slice/env.service' -printf '"inode":%i}\n'"#;
-        m1.wait_until(&format!("{inodes} | grep -Ff - /var/lib/wardroom/readers.json"));
-    };
-    m1.ok("wardroom service update --restart-unit twin env");
-    restart_reader();
+    m1.ok("wardroom service update --restart-unit twin env; systemctl restart env");
     let result = m1.ok("wardroom secret rotate env_key --generate 16 --yes");
     assert!(result.contains("env may keep the old value"), "another unit's start is no reload: {result}");
     assert!(m1.ok("wardroom secret holders env_key").contains("(env.service on m1 may have the value)"));
 
     m1.run("wardroom service update --secret-rm env_key env").refused(1, &["paused"]);
-    m1.ok("wardroom service update --secret-add env_key env; systemctl is-active twin");
-    restart_reader();
+    m1.ok("wardroom service update --secret-add env_key env; systemctl is-active twin; systemctl restart env");
     m1.ok("wardroom secret rotate env_key --generate 16 --yes; wardroom service scale env=0");
     m1.wait_until("wardroom status --all | grep 'earlier-value/env/env_key/no-task'");
     m1.ok("systemctl stop env");

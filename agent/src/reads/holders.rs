@@ -271,9 +271,13 @@ impl Sighting {
                 }
                 found.get_or_insert_default().extend(unit);
             } else if path.ancestors().any(|directory| directory.ends_with(format!("files/{service}"))) {
-                // The file may have been replaced since. A unit that has started after the read has the new one.
+                // The file may have been replaced since. A busy systemd starts a unit long after the read, so only one
+                // that has also started after the replacement has the new file.
+                let age = path.metadata().ok().and_then(|now| now.modified().ok()?.elapsed().ok()).unwrap_or_default();
+                let age = Ticks::try_from(age.as_millis() / 10).unwrap_or(Ticks::MAX);
+                let limit = ProcFs::default().now().saturating_sub(age).max(self.at + EVENT_DELAY);
                 let starts = unit_start_times();
-                let is_older = |unit: &Unit| starts.get(unit).is_some_and(|at| *at <= self.at + EVENT_DELAY);
+                let is_older = |unit: &Unit| starts.get(unit).is_some_and(|at| *at <= limit);
                 found.get_or_insert_default().extend(unit.filter(is_older));
             }
         }
