@@ -261,6 +261,19 @@ fn a_synced_swarm_keeps_the_current_version_until_a_revoke() {
 }
 
 #[test]
+fn a_deployment_of_the_same_value_from_a_file_leaves_the_secret_synced() {
+    let Some(site) = Site::or_skip("a stack's file for a synced secret") else { return };
+    site.sync_db();
+    std::fs::write(site.path("db"), "one").unwrap();
+    std::fs::write(site.path("app.yml"), "version: '3.8'\nsecrets: {db: {name: db, file: db}}").unwrap();
+    let task = site.await_sync("");
+    site.docker(&format!("stack deploy -c {} app", site.path("app.yml")));
+    site.await_sync(&task);
+    site.feed("secret rotate password - --yes", "two").ok();
+    site.await_held(&["two"; 2]);
+}
+
+#[test]
 fn a_foreign_value_under_a_synced_name_is_a_failure_and_reopens_the_leak() {
     let Some(site) = Site::or_skip("a foreign value in a synced Docker Swarm") else { return };
     site.feed("secret create password -", "one").ok();

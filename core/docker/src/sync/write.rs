@@ -81,7 +81,11 @@ impl SwarmSync {
         secret: Option<&VersionedSecret>,
         file: &SyncedFile,
     ) -> Result<SecretState, SecretError> {
-        if let Err(refusal) = admission::check(docker, secret, file, &self.owner, self.take_over.allows(&file.name)) {
+        // `docker stack deploy` replaces the labels of a secret whose `file:` has the same value. It is still ours.
+        let current = secret.and_then(VersionedSecret::current);
+        let is_own = current.is_some_and(|current| self.copies.values_of(current) == file.values);
+        let may_take_over = is_own || self.take_over.allows(&file.name);
+        if let Err(refusal) = admission::check(docker, secret, file, &self.owner, may_take_over) {
             return Ok(SecretState::Refused(refusal.to_string()));
         }
         if let Some(secret) = secret.filter(|secret| secret.owner().is_none())
@@ -230,7 +234,8 @@ fn interrupt_rotation(journal: &Journal, is_new_value_wanted: bool, can_roll_bac
         Phase::Rolling if !can_roll_back => Some(Journal { phase: Phase::Done, ..journal.clone() }),
         Phase::RollingBack if !can_roll_back => Some(Journal { phase: Phase::RolledBack, ..journal.clone() }),
         Phase::Rolling if !is_new_value_wanted => {
-            Some(Journal { phase: Phase::RollingBack, failure_reason: "called off".to_owned(), ..journal.clone() })
+            let failure_reason = "called off, because the wardroom cluster now provides another version".to_owned();
+            Some(Journal { phase: Phase::RollingBack, failure_reason, ..journal.clone() })
         }
         _ => None,
     }
