@@ -19,7 +19,7 @@ use super::versions::{self, VersionedSecret};
 use crate::names::is_internal_label;
 use crate::objects::{self, Reference, Templating};
 use crate::rotation_journal::{Journal, Phase};
-use crate::service_spec;
+use crate::{jobs, service_spec};
 
 /// The placeholder for the fingerprint of a new root certificate, which Docker does not show until the rotation ends.
 pub(crate) const NEW_ROOT: &str = "new";
@@ -32,8 +32,11 @@ pub(super) type VersionsByDockerId<'a> = BTreeMap<&'a str, (&'a VersionedSecret,
 pub(crate) fn objects(docker: &EngineObjects, is_being_run: &dyn Fn(&str) -> bool) -> Vec<Object> {
     let secrets = docker.versioned_secrets();
     let versions_by_id = versions_by_docker_id(&secrets);
-    let services: BTreeMap<String, Service> =
-        docker.services.iter().map(|service| (service.id.clone(), convert_service(service, &versions_by_id))).collect();
+    let services: BTreeMap<String, Service> = docker
+        .services
+        .iter()
+        .map(|service| (service.id.clone(), convert_service(docker, service, &versions_by_id)))
+        .collect();
     let tasks = convert_tasks(docker, &services, &versions_by_id);
 
     let mut objects: Vec<Object> = vec![convert_cluster(docker).into()];
@@ -147,8 +150,14 @@ fn rotation_message(journal: &Journal) -> String {
     journal.failure_reason.clone()
 }
 
-fn convert_service(service: &objects::Service, versions_by_id: &VersionsByDockerId<'_>) -> Service {
+fn convert_service(
+    docker: &EngineObjects,
+    service: &objects::Service,
+    versions_by_id: &VersionsByDockerId<'_>,
+) -> Service {
     let status = &service.update_status;
+    // Docker pauses the update of a job whose task ends, even with success. A failed task is reported by itself.
+    let is_paused_job = status.state == "paused" && jobs::runs_once(docker, service);
     Service {
         hidden: false,
         id: service.id.clone(),
@@ -158,7 +167,7 @@ fn convert_service(service: &objects::Service, versions_by_id: &VersionsByDocker
         created_at_ms: service.created_at.unix_ms,
         updated_at_ms: service.updated_at.unix_ms,
         version_index: service.version.index,
-        update_status: UpdateState::from_label(&status.state).map(|state| UpdateStatus {
+        update_status: UpdateState::from_label(&status.state).filter(|_| !is_paused_job).map(|state| UpdateStatus {
             state: state.into(),
             started_at_ms: status.started_at.unix_ms,
             completed_at_ms: status.completed_at.unix_ms,

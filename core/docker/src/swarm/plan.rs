@@ -272,7 +272,7 @@ pub(super) fn plan_revocation(
         snapshot,
         version_ids,
         PlanAction::Cut,
-        "without the secret, so the service may fail",
+        "without the secret; if the new tasks fail, Docker may keep old ones",
         stack_warning,
         |job| !jobs::is_at_work(&snapshot.docker, job),
     );

@@ -77,7 +77,10 @@ pub(super) fn synced_copies<'a>(state: &'a State, secret: &'a SecretId, version:
 /// secrets that hold it.
 pub(super) fn add_revocation_steps(plan: &mut Plan, copies: &[&SwarmCopy]) {
     for (name, tasks) in count_tasks_by_service(copies.iter().copied()) {
-        let detail = format!("Docker restarts {} without the secret, so the service may fail", counted(tasks, "task"));
+        let detail = format!(
+            "Docker restarts {} without the secret; if the new tasks fail, it may keep old ones",
+            counted(tasks, "task")
+        );
         plan.add_step(PlanAction::Cut, format!("Swarm service {name}"), detail);
     }
     let names: Vec<&str> = copies.iter().flat_map(|copy| &copy.names).map(String::as_str).collect();
