@@ -231,6 +231,44 @@ fn a_rotation_waits_for_a_paused_deployment() {
     assert!(!specs.contains("SecretName"), "{specs}");
 }
 
+#[test]
+fn no_untested_value_stays_after_a_deployment_or_a_removal() {
+    let Some(swarm) = Swarm::or_skip("a Docker Swarm whose services change during a rotation") else {
+        return;
+    };
+    let dir = tempfile::tempdir().unwrap();
+    let docker = |line: &str| swarm.docker(&line.split(' ').collect::<Vec<_>>()).ok();
+    let script = "case $(cat /run/secrets/pw) in bad) sleep 2; exit 3;; esac; exec sleep 100000";
+    let create = || {
+        swarm.service("web", "1", script);
+        docker("service update -d --no-resolve-image --update-monitor 5s --update-failure-action rollback web");
+    };
+    let begin_rotation = |value: &str, name: &str| {
+        until("the task runs", || (swarm.held() == ["one"]).then_some(()));
+        let mut command = swarm.command(&["secret", "rotate", "db", &file(dir.path(), value), "--erase-old", "--yes"]);
+        let rotation = command.stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+        until("the spec has the version", || docker("service inspect web").contains(name).then_some(()));
+        rotation
+    };
+    docker(&format!("secret create db {}", file(dir.path(), "one")));
+    create();
+
+    // Docker rolls the broken deployment back to the rotation's spec.
+    let mut rotation = begin_rotation("bad", "db_v2");
+    let broken = ["service", "update", "-d", "--no-resolve-image", "--args", "false", "web"];
+    until("the deployment is accepted", || (swarm.docker(&broken).code == 0).then_some(()));
+    assert_eq!(exit_of(&mut rotation).code(), Some(1));
+    assert_eq!((swarm.rotation().0.as_str(), swarm.held()), ("rolled back", vec!["one".to_owned()]));
+
+    let mut rotation = begin_rotation("two", "db_v3");
+    docker("service rm web");
+    until("the rotation waits", || swarm.run(&["rotation", "ls"]).ok().contains("web has stopped").then_some(()));
+    assert!(swarm.docker(&["secret", "inspect", "db", "db_v3"]).code == 0 && swarm.rotation().0 == "rolling");
+    create();
+    assert!(exit_of(&mut rotation).success());
+    assert_eq!(swarm.held(), ["two"]);
+}
+
 const STACK: &str = r#"
 version: "3.8"
 services:

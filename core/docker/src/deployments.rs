@@ -14,7 +14,7 @@ use wardroom_api::v1;
 use wardroom_engine::{Engine, EngineError, OUTDATED};
 
 use crate::names::VersionName;
-use crate::objects::{FileChange, Service, Task, change_files};
+use crate::objects::{FileChange, Service, ServiceSpec, Task, change_files};
 use crate::rotation_journal::ROTATION_LABEL;
 use crate::snapshot::EngineObjects;
 use crate::{jobs, service_spec};
@@ -265,6 +265,7 @@ pub(crate) fn update_in_progress(docker: &EngineObjects, service: &Service) -> O
         "updating" => Some(Obstacle::Deployment),
         // Docker keeps this state until the next write, even if the task that had failed works after its restart.
         "paused" | "rollback_paused" if has_finished_update(docker, service) => None,
+        "paused" | "rollback_paused" if has_nothing_to_lose(docker, service) => None,
         "paused" => Some(Obstacle::PausedDeployment),
         "rollback_started" => Some(Obstacle::Rollback),
         "rollback_paused" => Some(Obstacle::PausedRollback),
@@ -277,6 +278,20 @@ pub(crate) fn update_in_progress(docker: &EngineObjects, service: &Service) -> O
 fn has_finished_update(docker: &EngineObjects, service: &Service) -> bool {
     let mut wanted_tasks = docker.tasks_of(&service.id).filter(|task| task.is_wanted());
     is_settled(docker, service) && wanted_tasks.all(|task| task.spec.runs_same_container(&service.spec.task_template))
+}
+
+/// Whether no task of the service works, and its last update has changed nothing but secrets. Another value may then be
+/// the only cure, and a rollback could restore nothing else.
+fn has_nothing_to_lose(docker: &EngineObjects, service: &Service) -> bool {
+    let without_secrets = |spec: &Value| {
+        let mut template = spec["TaskTemplate"].clone();
+        template["ContainerSpec"]["Secrets"] = Value::Null;
+        template
+    };
+    let mut previous_specs = service.previous_spec.iter();
+    docker.task_counts(&service.id).settled == 0
+        && is_failing(docker, service)
+        && previous_specs.all(|previous| without_secrets(&previous.raw) == without_secrets(&service.spec.raw))
 }
 
 /// Whether the service's last update is unfinished, so that Docker or an operator may still need its previous spec.
@@ -338,8 +353,13 @@ pub(crate) fn wardroom_update_author(service: &Service) -> Option<&str> {
     if previous_spec.labels.get(ROTATION_LABEL) == Some(label) || service.update_status.is_rollback() {
         return None;
     }
+    label_author(&service.spec)
+}
+
+/// Returns the `author` of the last [`update_files`] that has contributed to the spec.
+pub(crate) fn label_author(spec: &ServiceSpec) -> Option<&str> {
     // The label has the form `AUTHOR INDEX`.
-    label.split(' ').next()
+    spec.labels.get(ROTATION_LABEL)?.split(' ').next()
 }
 
 /// Updates a service so that it mounts other versions of its secrets and configs. `author`, such as the id of a

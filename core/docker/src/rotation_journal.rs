@@ -58,6 +58,9 @@ pub(crate) struct RotatedService {
     /// Whether all tasks of the service have run with the new version for as long as its `--update-monitor` requires.
     #[serde(default)]
     pub(crate) has_settled: bool,
+    /// Whether the service should have run a task at some time during the rotation.
+    #[serde(default)]
+    pub(crate) had_tasks: bool,
     /// Lets a resumed rotation read the new value back, even if the service is gone.
     #[serde(default)]
     pub(crate) image: String,
@@ -72,6 +75,7 @@ impl RotatedService {
             update_count: 0,
             was_failing: false,
             has_settled: false,
+            had_tasks: false,
             image: service.spec.task_template.container_spec.image.clone(),
         }
     }

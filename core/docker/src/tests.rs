@@ -34,6 +34,7 @@ fn web() -> RotatedService {
         update_count: 0,
         was_failing: false,
         has_settled: false,
+        had_tasks: false,
         image: String::new(),
     }
 }

@@ -298,6 +298,8 @@ async fn move_services(
     let mut failure = None;
     for (service, mut entry) in rotation.services() {
         let name = &service.spec.name;
+        let has_tasks = docker.task_counts(&service.id).wanted > 0;
+        entry.had_tasks |= has_tasks;
         match rotation.next_step(service, &entry) {
             Step::Done if rotation.could_return_to_failed_version(service) => {
                 match deployments::drop_previous_spec(engine, service).await {
@@ -309,7 +311,7 @@ async fn move_services(
             }
             // `has_settled` is about the new version, so a rollback does not set it.
             Step::Done if is_rollback => {}
-            Step::Done => entry.has_settled = true,
+            Step::Done => entry.has_settled |= has_tasks,
             // Another service has failed, so the rotation is about to be rolled back. Updating this service now would
             // restart its tasks for nothing.
             Step::Move if failure.is_some() && !is_rollback => {}
@@ -357,6 +359,10 @@ async fn move_services(
     }
     if has_changed {
         return PhaseOutcome::Unfinished(Round::Changed);
+    }
+    if let Some(RotatedService { name, .. }) = rotation.untested_by(journal_entries).filter(|_| waits.is_empty()) {
+        let text = format!("{name} has stopped before it could test this version; deploy it again, or cancel");
+        waits.push(Progress { text, needs_operator: true });
     }
     // Report a wait that will end by itself if there is one (`false` sorts first). The rotation as a whole needs an
     // operator only if all waiting services do.

@@ -106,9 +106,23 @@ impl<'a> Rotation<'a> {
             && deployments::update_in_progress(self.docker, service).is_none()
     }
 
-    /// Whether this rotation was the last to write the service's spec.
+    /// Whether this rotation was the last to write the service's spec, or a deployment was rolled back to the spec in
+    /// which it had put the new version. That resumes its update, and nobody else would undo it.
     pub(crate) fn is_own_update(self, service: &Service) -> bool {
-        deployments::wardroom_update_author(service) == Some(&self.journal.id)
+        let has_returned = matches!(service.update_status.state.as_str(), "rollback_paused" | "rollback_completed")
+            && service.spec.has_version(self.new_id)
+            && deployments::label_author(&service.spec) == Some(&self.journal.id);
+        has_returned || deployments::wardroom_update_author(service) == Some(&self.journal.id)
+    }
+
+    /// Returns a service that has lost its tasks before they could test the new version, if no other has tested it.
+    pub(super) fn untested_by(self, entries: &[RotatedService]) -> Option<&RotatedService> {
+        let has_fallback = self.secret.stored_version(&self.journal.from.id).is_some();
+        if self.journal.is_rollback() || !has_fallback || entries.iter().any(|entry| entry.has_settled) {
+            return None;
+        }
+        let is_gone = |id| self.docker.service(id).is_none_or(|service| service.spec.mode.replicas() == Some(0));
+        entries.iter().find(|entry| entry.had_tasks && is_gone(&entry.id))
     }
 
     /// Decides what to do next for the service. `entry` is what the journal has recorded about it.
@@ -142,8 +156,10 @@ impl<'a> Rotation<'a> {
     /// Decides the next step for a service while the rotation is being rolled back.
     fn step_in_rollback(self, service: &Service, entry: &RotatedService) -> Step {
         if service.spec.has_version(self.new_id) {
-            // The rollback may interrupt the rotation's own update, but has to wait for anybody else's.
-            if self.is_own_update(service) {
+            // The rollback may interrupt the rotation's own update, but has to wait for anybody else's. If the old
+            // version fails too, Docker may undo every attempt to return to it.
+            let is_hopeless = service.was_rolled_back_by_docker() && entry.update_count >= 2 * UPDATES_MAX;
+            if self.is_own_update(service) && !is_hopeless {
                 return move_or_wait(deployments::obstacle_to_undoing_update(self.docker, service));
             }
             return move_or_wait(deployments::find_obstacle(self.docker, service));
@@ -198,7 +214,7 @@ impl<'a> Rotation<'a> {
     /// Decides the next step for a service whose spec already has the right version, but whose tasks may not.
     fn step_during_update(self, service: &Service, entry: &RotatedService) -> Step {
         let is_own_update = self.is_own_update(service);
-        let is_paused = service.update_status.state == "paused";
+        let is_paused = service.update_status.state.ends_with("paused");
         if is_own_update && (is_paused || self.failed_tasks(service).len() >= FAILURES_MAX) {
             return self.step_after_stopped_update(service, entry);
         }

@@ -166,6 +166,16 @@ fn only_a_failure_of_its_own_update_is_blamed_on_the_version() {
 }
 
 #[test]
+fn a_paused_deployment_of_only_a_secret_is_no_obstacle_once_no_task_works() {
+    let mut service = deployed("old", "older", "paused");
+    assert_eq!(step(&journal(Phase::Rolling), service.clone(), &[task("old", "failed")]), "move");
+    let one_works = [task("old", "failed"), task("older", "running")];
+    assert_eq!(step(&journal(Phase::Rolling), service.clone(), &one_works), "wait: PausedDeployment");
+    service["PreviousSpec"]["TaskTemplate"]["ContainerSpec"]["Image"] = json!("earlier");
+    assert_eq!(step(&journal(Phase::Rolling), service, &[task("old", "failed")]), "wait: PausedDeployment");
+}
+
+#[test]
 fn no_working_task_is_stopped_while_new_ones_fail() {
     let mut failed = task("old", "failed");
     failed["Status"]["Timestamp"] = json!(SINCE_THEN);
