@@ -99,7 +99,7 @@ async fn edit(
     prefix: &str,
     change: impl Fn(&mut BTreeSet<PathBuf>),
 ) -> Result<(), ReloadError> {
-    let mut has_changed = false;
+    let (mut has_changed, mut saved) = (false, Ok(()));
     for drop_in in drop_ins {
         let old = parse(&fs::read_to_string(&drop_in).unwrap_or_default());
         let mut new = old.clone();
@@ -107,10 +107,11 @@ async fn edit(
         if new != old {
             has_changed = true;
             let path = drop_in.display().to_string();
-            save(&drop_in, prefix, &new).map_err(|source| ReloadError::DropIn { path, source })?;
+            // One failure must not leave the other units unguarded.
+            saved = saved.and(save(&drop_in, prefix, &new).map_err(|source| ReloadError::DropIn { path, source }));
         }
     }
-    if has_changed { reload_systemd(job).await } else { Ok(()) }
+    saved.and(if has_changed { reload_systemd(job).await } else { Ok(()) })
 }
 
 fn parse(text: &str) -> BTreeSet<PathBuf> {
