@@ -70,7 +70,11 @@ impl EngineObjects {
 
     /// Returns the task's node, or `None` if the task is not scheduled yet or its node was removed.
     pub(crate) fn node_of(&self, task: &Task) -> Option<&Node> {
-        self.nodes.iter().find(|node| node.id == task.node_id)
+        self.node(&task.node_id)
+    }
+
+    pub(crate) fn node(&self, id: &str) -> Option<&Node> {
+        self.nodes.iter().find(|node| node.id == id)
     }
 
     /// Returns the hostname of the task's node, or `None` if the task has no node.

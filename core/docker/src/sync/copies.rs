@@ -9,9 +9,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_api::{LostSwarmNode, v1};
 
 use super::SyncedFile;
+use super::containers::Containers;
 use crate::deployments;
 use crate::jobs::{self, runs_once};
-use crate::objects::{Node, Reference, Service, Task};
+use crate::objects::{Node, Service};
 use crate::owner::{Owner, OwnerLabel, ValueId};
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{EngineObjects, held_secrets};
@@ -25,6 +26,7 @@ const HOSTNAMES_MAX: usize = 8;
 pub(super) struct Copies {
     /// The versions of wardroom secrets that each Docker secret or config contains, by Docker's id of that object.
     values_by_docker_id: BTreeMap<String, Vec<ValueId>>,
+    containers: Containers,
     /// Which Swarm nodes have a container with which secret value. For a node that is down or removed, this is what was
     /// last known.
     values_on_nodes: BTreeSet<NodeCopy>,
@@ -142,6 +144,7 @@ impl Copies {
             }
         }
         self.find_restored_values(docker, owner);
+        self.containers.update(docker);
         self.update_service_names(docker);
         self.keep_only_unreachable_copies(docker);
         self.add_copies_in_containers(docker);
@@ -163,9 +166,10 @@ impl Copies {
         }
     }
 
-    /// Records the names of all services. The name of a removed service is kept for as long as Docker lists its tasks.
+    /// Records the names of all services. The name of a removed service is kept for as long as it has containers.
     fn update_service_names(&mut self, docker: &EngineObjects) {
-        let services_with_tasks: BTreeSet<&String> = docker.tasks.iter().map(|task| &task.service_id).collect();
+        let services_with_tasks: BTreeSet<&String> =
+            self.containers.iter().map(|container| &container.service_id).collect();
         self.service_names.retain(|id, _| services_with_tasks.contains(id));
         for service in &docker.services {
             self.service_names.insert(service.id.clone(), service.spec.name.clone());
@@ -183,12 +187,11 @@ impl Copies {
             .collect();
     }
 
-    /// Adds an entry to `values_on_nodes` for each synced secret value in each container that Docker lists.
+    /// Adds an entry to `values_on_nodes` for each synced secret value in each container.
     fn add_copies_in_containers(&mut self, docker: &EngineObjects) {
-        for task in docker.tasks.iter().filter(|task| task.has_container()) {
-            let Some(node) = docker.node_of(task) else { continue };
-            let version_ids = task.spec.container_spec.references().map(Reference::version_id);
-            for value in version_ids.filter_map(|id| self.values_by_docker_id.get(id)).flatten() {
+        for container in self.containers.iter() {
+            let Some(node) = docker.node(&container.node_id) else { continue };
+            for value in container.version_ids.iter().filter_map(|id| self.values_by_docker_id.get(id)).flatten() {
                 self.values_on_nodes.insert(NodeCopy {
                     value: value.clone(),
                     swarm_id: docker.swarm.id.clone(),
@@ -304,27 +307,30 @@ impl Copies {
     /// it. `ids` are the Docker objects that contain the value. Each entry says what, if anything, keeps the value from
     /// being removed (if it is revoked) or replaced (if it is not).
     fn services_with_value(&self, docker: &EngineObjects, value: &ValueId, ids: &[String]) -> Vec<v1::SwarmService> {
-        let mut tasks_by_service: BTreeMap<&str, Vec<&Task>> = BTreeMap::new();
+        // The hostname of each container.
+        let mut hosts_by_service: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
         for service in &docker.services {
             if ids.iter().any(|id| may_use(docker, service, id)) {
-                tasks_by_service.entry(&service.spec.name).or_default();
+                hosts_by_service.entry(&service.spec.name).or_default();
             }
         }
-        for task in &docker.tasks {
-            if task.has_container() && docker.is_on_ready_node(task) && task.has_any_version(ids) {
-                let name = self.service_names.get(&task.service_id).unwrap_or(&task.service_id);
-                tasks_by_service.entry(name).or_default().push(task);
+        for container in
+            self.containers.iter().filter(|container| container.version_ids.iter().any(|id| ids.contains(id)))
+        {
+            if let Some(node) = docker.node(&container.node_id).filter(|node| node.is_ready()) {
+                let name = self.service_names.get(&container.service_id).unwrap_or(&container.service_id);
+                hosts_by_service.entry(name).or_default().push(&node.description.hostname);
             }
         }
 
         let mut services = Vec::new();
-        for (name, tasks) in tasks_by_service {
-            let hostnames: BTreeSet<&str> = tasks.iter().filter_map(|task| docker.hostname_of(task)).collect();
+        for (name, hosts) in hosts_by_service {
+            let hostnames: BTreeSet<&str> = hosts.iter().copied().collect();
             let move_times = ids.iter().filter_map(|id| self.moved_forward_at_ms.get(&(name.to_owned(), id.clone())));
             let service = docker.services.iter().find(|service| service.spec.name == name);
             let problem = match service {
                 Some(_) if self.restored.contains(value) => Some(format!("{name} was deployed with the revoked name")),
-                Some(service) if self.revoked.contains(value) => why_not_removed(docker, service, &tasks, ids),
+                Some(service) if self.revoked.contains(value) => why_not_removed(docker, service, ids),
                 Some(service) => self.why_not_moved(docker, service, value, ids),
                 // The service was removed, and only its containers are left.
                 None => None,
@@ -334,7 +340,7 @@ impl Copies {
             });
             services.push(v1::SwarmService {
                 name: name.to_owned(),
-                tasks: u32::try_from(tasks.len()).unwrap_or(u32::MAX),
+                tasks: u32::try_from(hosts.len()).unwrap_or(u32::MAX),
                 hostnames: hostnames.into_iter().take(HOSTNAMES_MAX).map(str::to_owned).collect(),
                 reverted_at_ms: move_times.max().copied().unwrap_or(0),
                 problem: problem.unwrap_or_default(),
@@ -435,19 +441,14 @@ fn may_use(docker: &EngineObjects, service: &Service, version_id: &str) -> bool 
         && deployments::may_roll_back(docker, service)
 }
 
-/// Explains why a service still has a revoked secret version. `tasks` are those of its tasks whose containers have one
-/// of `revoked_ids`. Returns an empty text if no reason is known, and `None` if Docker is stopping all these tasks and
-/// the service is not one that runs only once.
-fn why_not_removed(
-    docker: &EngineObjects,
-    service: &Service,
-    tasks: &[&Task],
-    revoked_ids: &[String],
-) -> Option<String> {
+/// Explains why a service still has one of `revoked_ids`. Returns an empty text if no reason is known, and `None` if
+/// Docker is stopping all tasks with them and the service is not one that runs only once.
+fn why_not_removed(docker: &EngineObjects, service: &Service, revoked_ids: &[String]) -> Option<String> {
     if jobs::is_at_work(docker, service) {
         return Some(format!("{} runs once, and is not interrupted; wait for it, or remove it", service.spec.name));
     }
-    let task = tasks.iter().find(|task| task.should_run())?;
+    let mut tasks = docker.tasks_of(&service.id).filter(|task| task.has_container() && docker.is_on_ready_node(task));
+    let task = tasks.find(|task| task.should_run() && task.has_any_version(revoked_ids))?;
     let version_id = revoked_ids.iter().find(|id| task.has_version(id))?;
     Some(held_secrets::why_still_running(docker, task, version_id))
 }

@@ -51,6 +51,7 @@
 mod admission;
 mod chores;
 mod cleanup;
+mod containers;
 mod copies;
 mod secret;
 #[cfg(test)]

@@ -155,6 +155,26 @@ fn a_node_that_went_down_or_was_removed_with_a_value_is_reported() {
 }
 
 #[test]
+fn a_container_outlasts_its_deleted_task_until_a_cut_off_node_would_be_down() {
+    let task = json!({ "ServiceID": "web", "NodeID": "n", "Spec": template(&[1]), "Status": { "State": "running" } });
+    for (last_state, expected) in [("ready", (0, 0)), ("down", (0, 1))] {
+        let mut copies = Copies::default();
+        let mut report = |now_ms, state: &str, tasks: &[Value]| {
+            let nodes = list(&[json!({ "ID": "n", "Status": { "State": state } })]);
+            let swarm = json!({ "Spec": { "Dispatcher": { "HeartbeatPeriod": 5_000_000_000_u64 } } });
+            let (swarm, secrets, tasks) = (list(&[swarm]).remove(0), list(&[version(1)]), list(tasks));
+            let docker = EngineObjects { swarm, nodes, secrets, tasks, now_ms, ..EngineObjects::default() };
+            copies.update_from_swarm(&docker, &owner());
+            let copy = copies.report(&docker, &[]).values.remove(0).copy.expect("v1 is stored");
+            (copy.services.len(), copy.unreachable.len())
+        };
+        assert_eq!(report(0, "ready", std::slice::from_ref(&task)), (1, 0));
+        assert_eq!([report(60_000, "ready", &[]), report(76_000, "ready", &[])], [(1, 0); 2]);
+        assert_eq!(report(80_000, last_state, &[]), expected);
+    }
+}
+
+#[test]
 fn the_report_says_why_a_service_could_not_get_another_version() {
     let problem = |service: Value| {
         let (secrets, services) = (list(&[version(1), version(2)]), list(&[service]));
