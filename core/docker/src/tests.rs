@@ -144,6 +144,16 @@ fn versions_are_grouped_by_their_labels() {
 }
 
 #[test]
+fn a_node_that_is_down_may_have_any_earlier_value() {
+    let node = |id, state| json!({ "ID": id, "UpdatedAt": "1970-01-01T00:00:07Z", "Status": { "State": state } });
+    let docker = EngineObjects { nodes: list(&[node("a", "ready"), node("b", "down")]), ..EngineObjects::default() };
+    let Some(object::Kind::Cluster(cluster)) = convert::objects(&docker, &|_| false).remove(0).kind else { panic!() };
+    let suspects: Vec<_> =
+        cluster.suspect_machines.iter().map(|machine| (&*machine.node_id, machine.since_ms)).collect();
+    assert_eq!(suspects, [("b", 7_000)]);
+}
+
+#[test]
 fn a_grant_keeps_its_owner_and_its_mode() {
     let mut changed = spec("old");
     let grant =

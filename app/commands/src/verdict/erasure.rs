@@ -280,6 +280,11 @@ impl<'a> Revocation<'a> {
         let reference = self.reference();
         let locations = copies::abbreviated_list(&Vec::from_iter(pending.clone()));
         let reason = self.docker_reason_suffix(capabilities);
+        if !capabilities.confirms_erasures && !pending.is_empty() && self.files.is_empty() {
+            let text = format!("{reference} is revoked, but may still be in {locations}");
+            return Report::new(Exit::Timeout, text)
+                .hint("if that machine is shut down for good, use `wardroom node rm`");
+        }
         if !capabilities.confirms_erasures && !pending.is_empty() {
             let text = format!("{reference} is revoked, but containers still have it: {locations}{reason}");
             return Report::new(Exit::Timeout, text)

@@ -138,8 +138,13 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
 
     let delivery = DeliveryStatus::of_version(view, secret_id, *to);
     let mut verdict = cleanup_failure.unwrap_or_else(|| {
-        let is_erased = erases_old && ErasureStatus::after_rotation(view, rotation).is_complete();
-        let erased = if is_erased { format!("; v{from} is erased") } else { String::new() };
+        let erased = match erases_old.then(|| ErasureStatus::after_rotation(view, rotation)) {
+            Some(remains) if remains.is_complete() => format!("; v{from} is erased"),
+            Some(ErasureStatus { pending_locations, .. }) if !pending_locations.is_empty() => {
+                format!("; v{from} may still be in {}", copies::abbreviated_list(&Vec::from_iter(pending_locations)))
+            }
+            _ => String::new(),
+        };
         Verdict::done(format!("{achieved}, {}{erased}", delivery.verified_text()))
     });
 
@@ -398,10 +403,8 @@ fn stalled_error(view: &ClusterView, rotation: &v1::Rotation) -> Report {
         RotationMessage::parse(&rotation.message)
     {
         let text = format!("version {} of {name} was created, but its rotation {}", rotation.to, rotation.message);
-        return Report::new(Exit::Timeout, text).hint(format!(
-            "the rotation then continues by itself; until then, version {} stays in use",
-            rotation.from
-        ));
+        return Report::new(Exit::Timeout, text)
+            .hint(format!("the rotation then continues by itself; until then, version {} stays valid", rotation.from));
     }
 
     let capabilities = Capabilities::of(view);

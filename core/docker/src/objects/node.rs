@@ -13,6 +13,7 @@ pub(crate) struct Node {
     pub(crate) id: String,
     pub(crate) version: ObjectVersion,
     pub(crate) created_at: Time,
+    pub(crate) updated_at: Time,
     pub(crate) spec: NodeSpec,
     pub(crate) description: Description,
     pub(crate) status: NodeStatus,

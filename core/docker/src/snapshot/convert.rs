@@ -7,8 +7,8 @@ use rustls::pki_types::pem::PemObject;
 use sha2::{Digest, Sha256};
 use wardroom_api::v1::{
     Availability, Cluster, JoinTokenInfo, ManagerLost, ManagerStatus, Node, NodeState, Object, OnChange, RetiringRoot,
-    Role, Rotation, RotationCause, RotationPhase, RotationProgress, Secret, SecretFile, Service, ServiceSpec, Task,
-    UpdateState, UpdateStatus, Version, VersionState,
+    Role, Rotation, RotationCause, RotationPhase, RotationProgress, Secret, SecretFile, Service, ServiceSpec,
+    SuspectMachine, Task, UpdateState, UpdateStatus, Version, VersionState,
 };
 use wardroom_api::{Labeled, RotationMessage};
 use wardroom_engine::json::{self, WithRaw};
@@ -51,7 +51,8 @@ pub(crate) fn objects(docker: &EngineObjects, is_being_run: &dyn Fn(&str) -> boo
             // wardroom cluster syncs into this Swarm are exempt: their rotations may wait for days, and send no
             // heartbeats.
             let paused = !journal.is_over() && secret.owner().is_none() && !is_being_run(&journal.id);
-            objects.push(Rotation { paused, ..convert_rotation(docker, secret, version, journal) }.into());
+            let message = rotation_message(journal, paused);
+            objects.push(Rotation { paused, message, ..convert_rotation(docker, secret, version, journal) }.into());
         }
     }
     objects.extend(services.into_values().map(Object::from));
@@ -125,7 +126,6 @@ fn convert_rotation(
         phase: phase.into(),
         services: progress.collect(),
         actor: journal.started_by.clone(),
-        message: rotation_message(journal),
         started_at_ms: journal.began_ms,
         finished_at_ms: journal.ended_ms,
         erases_old: journal.erases_old,
@@ -136,15 +136,17 @@ fn convert_rotation(
 
 /// Returns what the rotation is waiting for, or else why it has failed. During a rollback, the reason for the failure
 /// takes precedence over a wait that ends by itself. The text is empty if there is nothing to report.
-fn rotation_message(journal: &Journal) -> String {
+fn rotation_message(journal: &Journal, is_paused: bool) -> String {
     if let Some(progress) = &journal.waiting
         && journal.is_running()
     {
+        let age = if is_paused { " (as of its last run; `wardroom rotation resume` checks again)" } else { "" };
+        let cause = &format!("{}{age}", progress.text);
         if progress.needs_operator {
-            return RotationMessage::SwarmBlocked { cause: &progress.text }.to_string();
+            return RotationMessage::SwarmBlocked { cause }.to_string();
         }
         if !journal.is_rollback() {
-            return RotationMessage::SwarmBusy { cause: &progress.text }.to_string();
+            return RotationMessage::SwarmBusy { cause }.to_string();
         }
     }
     journal.failure_reason.clone()
@@ -243,10 +245,19 @@ fn convert_cluster(docker: &EngineObjects) -> Cluster {
         (trusted_root, Vec::new())
     };
 
+    // Docker deletes the tasks of replicas that are no longer needed, even if their node has not stopped them.
+    let suspect_machines = docker.nodes.iter().filter(|node| !node.is_ready()).map(|node| SuspectMachine {
+        node_id: node.id.clone(),
+        hostname: node.description.hostname.clone(),
+        since_ms: node.updated_at.unix_ms,
+        location: format!("any container on {} until that node is back or removed", node.description.hostname),
+        ..SuspectMachine::default()
+    });
     let newest_record = docker.audit_records.last().cloned().unwrap_or_default();
     Cluster {
         root_fingerprint,
         retiring,
+        suspect_machines: suspect_machines.collect(),
         // Docker does not return the age of a token, or how often it was used.
         join_tokens: [Role::Worker, Role::Manager]
             .map(|role| JoinTokenInfo { role: role.into(), ..Default::default() })
@@ -278,6 +289,8 @@ fn convert_node(node: &objects::Node, swarm: &objects::Swarm) -> Node {
         desired_role: role.into(),
         availability: Availability::from_label(&node.spec.availability).unwrap_or(Availability::Active).into(),
         state: NodeState::from_label(&node.status.state).unwrap_or(NodeState::Unknown).into(),
+        // Docker's last write to a node that is down is normally the one that has marked it so.
+        state_since_ms: if node.is_ready() { 0 } else { node.updated_at.unix_ms },
         message: node.status.message.clone(),
         address: node.manager_address().to_owned(),
         labels: node.spec.labels.clone(),

@@ -334,8 +334,8 @@ impl Swarm {
         }
         if old_phase == Phase::Erasing {
             return Err(Status::failed_precondition(
-                "every service has the new version, and the previous version is being removed and cannot be restored; \
-                 rotate again instead",
+                "the services have run with the new version, and the previous one is being removed; finish that with \
+                 `wardroom rotation resume`, and rotate again",
             ));
         }
 

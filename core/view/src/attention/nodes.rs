@@ -7,7 +7,7 @@ use wardroom_api::v1::{FileRecord, Node};
 
 use super::{About, Check, Findings, Severity};
 use crate::evidence::{self, Evidence};
-use crate::{copies, format, keys, members, secrets, time};
+use crate::{Capabilities, copies, format, keys, members, secrets, time};
 
 pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findings) {
     for node in view.nodes.values().filter(|node| !node.runner) {
@@ -40,7 +40,9 @@ fn describe_last_known_state(view: &ClusterView, node: &Node) -> String {
         .partition(|file| evidence::was_held(file));
 
     let mut parts = Vec::new();
-    if held.is_empty() {
+    if held.is_empty() && !Capabilities::of(view).confirms_erasures {
+        parts.push("Docker lists no task with secrets there, but may have forgotten some".to_owned());
+    } else if held.is_empty() {
         parts.push("it had no secrets when it last reported".to_owned());
     } else {
         // Tasks that were replaced elsewhere count too, because the node has not confirmed that they have stopped.

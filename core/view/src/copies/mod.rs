@@ -51,7 +51,7 @@ use wardroom_api::v1::{FileRecord, FileRecordState, Kind, Secret, SuspectMachine
 use wardroom_api::{ClusterView, VersionScope, service_of};
 
 pub use self::erasure::ErasureStatus;
-use crate::{format, legacy, members, secrets};
+use crate::{Capabilities, format, legacy, members, secrets};
 
 /// The kinds of objects that a view must contain for this module to find every copy of a secret's value.
 pub const KINDS: &[Kind] =
@@ -124,9 +124,12 @@ impl<'a> Copies<'a> {
             }
         }
 
+        // A Docker Swarm stops listing a version that it has deleted, and so does not tell how old that was.
+        let is_unlisted = |number| listed_versions.iter().all(|version| version.number != number);
+        let has_unknown_age = !Capabilities::of(view).confirms_erasures && requested.number().is_some_and(is_unlisted);
         for machine in suspect_machines(view) {
             let mut versions = listed_versions.iter().filter(|version| requested.includes(version.number));
-            if versions.any(|version| may_have_value(machine, secret_id, version)) {
+            if has_unknown_age || versions.any(|version| may_have_value(machine, secret_id, version)) {
                 copies.suspect_machines.push(machine);
             }
         }

@@ -10,7 +10,7 @@ use super::remains::{self, list_or_count};
 use super::{Exposure, UNKNOWN_TIME_MS, credential_steps, format_time};
 use crate::copies::{self, Copies};
 use crate::evidence::Evidence;
-use crate::{Capabilities, credentials, format, history, rotations, secrets};
+use crate::{Capabilities, credentials, format, history, members, rotations, secrets};
 
 /// A condition that must hold before a leaked value counts as dealt with. The variants are in the order in which they
 /// become true during a revocation.
@@ -290,6 +290,12 @@ fn step_without_known_readers(view: &ClusterView, secret: &Secret, leak: &Exposu
     if let Some(detail) = describe_use_in_swarm(view, secret, leak) {
         return Step::pending(goal, detail);
     }
+    let leaked = view.unconfirmed_copies.owned_by(&secret.id).filter(|copy| leak.versions.contains(&copy.version));
+    let nodes: Vec<String> =
+        leaked.filter_map(copies::swarm::copy_of).flat_map(|copy| copy.unreachable.clone()).collect();
+    if !nodes.is_empty() {
+        return Step::unknown(goal, format!("may still be used on {}", copies::abbreviated_list(&nodes)));
+    }
     let mut files = view.file_records.owned_by(&secret.id).filter(|file| leak.versions.contains(&file.version));
     if files.any(|file| file.state() != FileRecordState::Erased) {
         return Step::pending(goal, "once its files are erased".to_owned());
@@ -363,6 +369,8 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
             ..Copies::find(view, &secret.id, VersionScope::One(*number))
         };
         is_unreachable |= copies.pending.iter().any(|file| remains::is_unreachable(view, file));
+        let mut suspects = copies.suspect_machines.iter().filter_map(|machine| view.nodes.get(&machine.node_id));
+        is_unreachable |= suspects.any(members::is_down);
         pending.extend(copies.pending_locations(view));
         lost.extend(copies.lost_locations(view));
     }
