@@ -262,11 +262,18 @@ fn no_untested_value_stays_after_a_deployment_or_a_removal() {
 
     let mut rotation = begin_rotation("two", "db_v3");
     docker("service rm web");
-    until("the rotation waits", || swarm.run(&["rotation", "ls"]).ok().contains("web has stopped").then_some(()));
+    until("the rotation waits", || swarm.run(&["rotation", "ls"]).ok().contains("web has no task").then_some(()));
     assert!(swarm.docker(&["secret", "inspect", "db", "db_v3"]).code == 0 && swarm.rotation().0 == "rolling");
     create();
     assert!(exit_of(&mut rotation).success());
     assert_eq!(swarm.held(), ["two"]);
+
+    docker("service scale -d web=0");
+    let erase = ["secret", "rotate", "db", &file(dir.path(), "bad"), "--erase-old", "--yes"];
+    let mut rotation = swarm.command(&erase).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
+    until("the rotation waits", || swarm.run(&["rotation", "ls"]).ok().contains("web has no task").then_some(()));
+    docker("service scale -d web=1");
+    assert_eq!((exit_of(&mut rotation).code(), swarm.held()), (Some(1), vec!["two".to_owned()]));
 }
 
 const STACK: &str = r#"

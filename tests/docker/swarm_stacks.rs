@@ -37,13 +37,14 @@ fn no_deployment_brings_back_a_rotated_or_revoked_value() {
     swarm.run(&["secret", "rotate", "ext", "--generate", "8", "--yes"]).ok();
     swarm.run(&["service", "rollback", "--detach", "app_web"]).refused(7, &["which was replaced by a rotation"]);
     let new_value = file(dir.path(), "new");
+    swarm.docker(&["service", "scale", "-d", "app_web=1"]).ok();
     swarm.run(&["secret", "rotate", "app_db", &new_value, "--erase-old", "--yes"]).ok();
     deploy(&[]).refused(7, &["the deleted version 1"]);
     let outdated = swarm.docker(&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"]);
     outdated.refused(1, &["only updates to Labels"]);
     std::fs::write(&stack, LEAKED.replace("{file: leaked}", "{external: true, name: app_db}")).unwrap();
     deploy(&[]).ok();
-    assert_eq!(granted(), "db=app_db ext=ext_v2");
+    assert_eq!(granted(), "db=app_db_v2 ext=ext_v2", "another name would restart its task");
 
     for (revoked, name) in [("app_db", "app_db"), ("ext@2", "ext")] {
         swarm.run(&["secret", "revoke", revoked, "--yes"]).ok();

@@ -106,23 +106,28 @@ impl<'a> Rotation<'a> {
             && deployments::update_in_progress(self.docker, service).is_none()
     }
 
-    /// Whether this rotation was the last to write the service's spec, or a deployment was rolled back to the spec in
-    /// which it had put the new version. That resumes its update, and nobody else would undo it.
+    /// Whether the service's tasks are the result of this rotation's write. They still are after a write that replaces
+    /// no task, such as scaling, and after a deployment was rolled back. Nobody else would undo the new version then.
     pub(crate) fn is_own_update(self, service: &Service) -> bool {
-        let has_returned = matches!(service.update_status.state.as_str(), "rollback_paused" | "rollback_completed")
-            && service.spec.has_version(self.new_id)
-            && deployments::label_author(&service.spec) == Some(&self.journal.id);
-        has_returned || deployments::wardroom_update_author(service) == Some(&self.journal.id)
+        let is_own = |spec: &ServiceSpec| deployments::label_author(spec) == Some(&self.journal.id);
+        let is_continued = match (service.update_status.state.as_str(), &service.previous_spec) {
+            ("rollback_paused" | "rollback_completed", _) => is_own(&service.spec),
+            ("rollback_started", _) | (_, None) => false,
+            (_, Some(previous)) => is_own(previous) && previous.raw["TaskTemplate"] == service.spec.raw["TaskTemplate"],
+        };
+        (is_continued && service.spec.has_version(self.new_id))
+            || deployments::wardroom_update_author(service) == Some(&self.journal.id)
     }
 
-    /// Returns a service that has lost its tasks before they could test the new version, if no other has tested it.
+    /// If no task has tested the new version, returns a stopped service that has to do so first: one that has lost its
+    /// tasks during the rotation, or any if the old version is to be erased.
     pub(super) fn untested_by(self, entries: &[RotatedService]) -> Option<&RotatedService> {
-        let has_fallback = self.secret.stored_version(&self.journal.from.id).is_some();
+        let has_fallback = self.secret.stored_version(&self.journal.from.id).is_some_and(|old| !old.is_tombstone());
         if self.journal.is_rollback() || !has_fallback || entries.iter().any(|entry| entry.has_settled) {
             return None;
         }
         let is_gone = |id| self.docker.service(id).is_none_or(|service| service.spec.mode.replicas() == Some(0));
-        entries.iter().find(|entry| entry.had_tasks && is_gone(&entry.id))
+        entries.iter().find(|entry| (entry.had_tasks || self.journal.erases_old) && is_gone(&entry.id))
     }
 
     /// Decides what to do next for the service. `entry` is what the journal has recorded about it.

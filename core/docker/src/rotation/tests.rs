@@ -157,7 +157,10 @@ fn only_a_failure_of_its_own_update_is_blamed_on_the_version() {
     assert_eq!(step(&journal, rolled_back(), &failing("failed")), blamed);
     assert_eq!(step(&journal, moved_by("r1", "completed"), &vec![task("new", "failed"); 3]), blamed);
 
-    assert_eq!(step(&journal, deployed("new", "new", "paused"), &failing("failed")), "wait: PausedDeployment");
+    let mut service = deployed("new", "new", "paused");
+    assert_eq!(step(&journal, service.clone(), &failing("failed")), blamed, "it was only scaled");
+    service["Spec"]["TaskTemplate"]["ContainerSpec"]["Image"] = json!("broken");
+    assert_eq!(step(&journal, service, &failing("failed")), "wait: PausedDeployment");
     assert_eq!(step(&journal, moved_by("r1", "paused"), &failing("shutdown")), "move", "its node was drained");
     let without_image = step(&journal, moved_by("r1", "paused"), &failing("rejected"));
     assert_eq!(without_image, r#"wait: Rejected { reason: "exit 3" }"#);

@@ -207,7 +207,7 @@ pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, 
     } else {
         "restores the old version; to keep the new one, rotate with --erase-old".to_owned()
     };
-    let detail = "with the new version in the same files; a deployment meanwhile can stop them all";
+    let detail = "with the new version in the same files; deploying, scaling or draining meanwhile can stop them all";
     let mut change =
         plan_replacement(snapshot, &secret.version_ids(), PlanAction::Restart, detail, &stack_warning, |_| erases_old);
     let mut add_step = |action: PlanAction, subject: &str, detail: &str| {
@@ -230,7 +230,7 @@ pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, 
         change.plan.checks.extend(deployments::rotation_warning(docker, service).map(warning));
         change.plan.checks.extend(deployments::bad_value_warning(docker, service).map(warning));
         if erases_old && docker.task_counts(&service.id).wanted == 0 {
-            let text = "has no task to test the new value before the old one is deleted";
+            let text = "has no task to test the new value; the old one is deleted once any service has tested it";
             change.plan.checks.push(warning(format!("{}: {text}", service.spec.name)));
         }
     }
