@@ -7,6 +7,7 @@ use tonic::Status;
 use wardroom_engine::EngineError;
 
 use super::cleanup::CleanupSituation;
+use super::write::OVERTAKEN;
 use super::{Progress, SwarmSync, SyncedFile};
 use crate::names::display_name;
 use crate::owner::{OWNER_LABEL, OwnerLabel, ValueId};
@@ -122,13 +123,14 @@ impl SwarmSync {
         }
     }
 
-    /// If the rotation `rotation_id` tried to deliver the file's content and was rolled back, returns the reason.
+    /// If the rotation `rotation_id` tried to deliver the file's content and has failed, returns the reason.
     fn rollback_reason(&self, secret: &VersionedSecret, rotation_id: &str, file: &SyncedFile) -> Option<String> {
         for version in secret.stored_versions() {
             if self.copies.values_of(version) == file.values
                 && let Some(journal) = &version.journal
                 && journal.id == rotation_id
                 && journal.is_rollback()
+                && !journal.failure_reason.starts_with(OVERTAKEN)
             {
                 return Some(journal.failure_reason.clone());
             }

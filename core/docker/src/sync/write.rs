@@ -21,6 +21,9 @@ use crate::swarm::compare_values;
 use crate::swarm::plan::{first_free_version, rotated_services};
 use crate::swarm::secrets::NewVersion;
 
+/// Why a rotation is rolled back although nothing is wrong with its value, which the cluster may want again later.
+pub(super) const OVERTAKEN: &str = "called off, because the wardroom cluster now provides another version";
+
 impl SwarmSync {
     /// Advances the secret's running rotation by at most one step, or returns `None` if there is no such rotation.
     /// Revoked versions are cleaned up first.
@@ -234,8 +237,7 @@ fn interrupt_rotation(journal: &Journal, is_new_value_wanted: bool, can_roll_bac
         Phase::Rolling if !can_roll_back => Some(Journal { phase: Phase::Done, ..journal.clone() }),
         Phase::RollingBack if !can_roll_back => Some(Journal { phase: Phase::RolledBack, ..journal.clone() }),
         Phase::Rolling if !is_new_value_wanted => {
-            let failure_reason = "called off, because the wardroom cluster now provides another version".to_owned();
-            Some(Journal { phase: Phase::RollingBack, failure_reason, ..journal.clone() })
+            Some(Journal { phase: Phase::RollingBack, failure_reason: OVERTAKEN.to_owned(), ..journal.clone() })
         }
         _ => None,
     }
