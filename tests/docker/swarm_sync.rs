@@ -201,6 +201,19 @@ fn an_overtaken_rotation_leaves_a_service_its_only_running_task() {
     assert_eq!(site.swarm.version_of("web"), before, "wardroom has written to the service");
     std::fs::write(site.path("go"), "").unwrap();
     site.await_held(&["three"; 2]);
+
+    // The cluster returns to a version whose rotation in the Swarm it has called off.
+    site.await_output("rotation ls", "done");
+    std::fs::remove_file(site.path("go")).unwrap();
+    std::fs::remove_dir(site.path("first")).unwrap();
+    site.feed("secret rotate db - --yes --detach", "two again").ok();
+    site.await_held(&["two again"; 2]);
+    site.feed("secret rotate db - --yes --detach", "five").ok();
+    site.await_output("rotation ls", "web is starting tasks");
+    site.line("rotation cancel db --detach").ok();
+    std::fs::write(site.path("go"), "").unwrap();
+    site.await_output("rotation ls", "rolled back");
+    assert_eq!(site.swarm.held(), ["two again"; 2]);
 }
 
 #[test]
@@ -271,6 +284,9 @@ fn a_deployment_of_the_same_value_from_a_file_leaves_the_secret_synced() {
     site.await_sync(&task);
     site.feed("secret rotate password - --yes", "two").ok();
     site.await_held(&["two"; 2]);
+
+    site.docker("service scale -d web=0 api=0");
+    site.await_output("secret rotate password --generate 8 --plan", "the new value is not tested");
 }
 
 #[test]
@@ -293,7 +309,8 @@ fn a_foreign_value_under_a_synced_name_is_a_failure_and_reopens_the_leak() {
     site.swarm.pause_deployment("web");
     signal(Signal::CONT);
     site.await_output("status", "web has an unknown value");
-    assert!(!site.line("secret exposure password@1").out.contains("(closed)"));
+    let exposure = site.line("secret exposure password@1").out;
+    assert!(!exposure.contains("(closed)") && !exposure.contains("each reader has ended"), "{exposure}");
 
     site.docker("service rollback --detach web");
     site.await_held(&["two"]);

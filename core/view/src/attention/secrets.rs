@@ -175,6 +175,7 @@ fn report_old_values<'a>(
 /// The command that helps to get rid of the old value which `rotation` has left in `version`.
 fn old_value_fix_command(view: &ClusterView, rotation: &Rotation, version: u32) -> String {
     let Rotation { secret_id, secret_name: name, .. } = rotation;
+    let old_copies = view.unconfirmed_copies.owned_by(secret_id).filter(|copy| copy.version == version);
     if rotations::is_secret_rotating(view, secret_id) {
         // Tasks still need the version until that rotation has reached them.
         format!("wardroom rotation inspect {name}")
@@ -186,6 +187,9 @@ fn old_value_fix_command(view: &ClusterView, rotation: &Rotation, version: u32) 
     {
         // Revoking the version would withdraw the credential from the programs that still use it.
         format!("wardroom secret exposure {name}@{version}")
+    } else if let Some(user) = swarm::users(old_copies).next() {
+        // A revoke would leave that service without any value if the Swarm lacks the current one.
+        format!("wardroom why {} {name}", user.service.name)
     } else {
         format!("wardroom secret revoke {name}@{version}")
     }

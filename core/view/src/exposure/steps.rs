@@ -148,12 +148,25 @@ pub(super) fn steps_to_close(view: &ClusterView, secret: &Secret, leak: &Exposur
         }
         (steps[0].command, steps[0].is_rotation) = (rotation_command(secret), true);
     }
+    if is_unsynced_in_swarm(view, secret) {
+        for step in steps.iter_mut().filter(|step| step.is_done() && matches!(step.goal, Goal::Unused | Goal::Erased)) {
+            *step = Step::unknown(step.goal, "the Docker Swarm is not synced, and may have it".to_owned());
+        }
+    }
     steps.extend(other_secrets_step(view, secret, leak));
     steps.extend(credential_steps::withdrawal_steps(view, secret, &leak.credentials));
     if let Some(warning) = credentials::unmanaged_warning(secret, |number| leak.versions.contains(&number)) {
         steps.push(Step::unknown(Goal::Withdrawn, warning));
     }
     steps
+}
+
+/// Whether a sync service cannot confirm which value its Docker Swarm has under the secret's name.
+fn is_unsynced_in_swarm(view: &ClusterView, secret: &Secret) -> bool {
+    let running = view.tasks.values().filter(|task| task.state() == TaskState::Running);
+    running.filter(|task| view.services.get(&task.service_id).is_some_and(copies::swarm::is_sync_service)).any(|task| {
+        task.files.iter().any(|file| file.secret_id == secret.id && !secrets::is_verified(view, task, file))
+    })
 }
 
 fn rotation_command(secret: &Secret) -> String {

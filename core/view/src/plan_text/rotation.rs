@@ -242,7 +242,7 @@ fn describe_swarm_sync(view: &ClusterView, sync_service_name: &str, grants: &[&G
     let consequence = match Vec::from_iter(swarm_services).as_slice() {
         [] => "where no task runs with it".to_owned(),
         names => format!(
-            "which restarts {}; a deployment meanwhile can stop all their tasks",
+            "which restarts {}; deploying, scaling or draining meanwhile can stop all their tasks",
             copies::abbreviated_list(names)
         ),
     };

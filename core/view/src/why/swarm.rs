@@ -77,8 +77,11 @@ fn check_swarm_service(name: &str, users: &[SwarmServiceUse<'_>], version: u32, 
     let has_version = users.iter().any(|user| user.file_record.version == version);
     let has_unwanted_version = users.len() > 1 && (is_rotating || stuck_user.is_some());
     if has_version && !has_unwanted_version {
+        let has_tasks = users.iter().any(|user| user.service.tasks > 0);
+        let link =
+            if has_tasks { Link::passed(Step::Assignment, text) } else { Link::inconclusive(Step::Assignment, text) };
         return vec![
-            Link::passed(Step::Assignment, text).with_short_text(DOCKER_SWARM),
+            link.with_short_text(DOCKER_SWARM),
             Link::inconclusive(Step::Digest, "Docker does not send receipts or report reads")
                 .with_short_text("not verified"),
         ];

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_state::State;
 use wardroom_state::model::ids::SecretId;
@@ -59,6 +60,11 @@ pub(super) fn add_rotation_warnings(plan: &mut Plan, state: &State, secret: &Sec
         .collect();
     for problem in problems {
         plan.add_check(CheckLevel::Warn, format!("Docker Swarm: {problem}"));
+    }
+    let users = count_tasks_by_service(synced_copies(state, secret, None).into_iter());
+    if let Some(name) = users.keys().next().filter(|_| users.values().all(|tasks| *tasks == 0)) {
+        let problem = format!("is not tested in the Docker Swarm, because {name} runs no task");
+        plan.add_check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string());
     }
 }
 
