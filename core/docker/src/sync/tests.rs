@@ -163,7 +163,7 @@ fn a_container_outlasts_its_deleted_task_until_a_cut_off_node_would_be_down() {
             let nodes = list(&[json!({ "ID": "n", "Status": { "State": state } })]);
             let swarm = json!({ "Spec": { "Dispatcher": { "HeartbeatPeriod": 5_000_000_000_u64 } } });
             let (swarm, secrets, tasks) = (list(&[swarm]).remove(0), list(&[version(1)]), list(tasks));
-            let docker = EngineObjects { swarm, nodes, secrets, tasks, now_ms, ..EngineObjects::default() };
+            let docker = EngineObjects { swarm, nodes, tasks, secrets, now_ms, ..EngineObjects::default() };
             copies.update_from_swarm(&docker, &owner());
             let copy = copies.report(&docker, &[]).values.remove(0).copy.expect("v1 is stored");
             (copy.services.len(), copy.unreachable.len())
