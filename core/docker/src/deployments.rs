@@ -16,8 +16,8 @@ use wardroom_engine::{Engine, EngineError, OUTDATED};
 use crate::names::VersionName;
 use crate::objects::{FileChange, Service, ServiceSpec, Task, change_files};
 use crate::rotation_journal::ROTATION_LABEL;
-use crate::snapshot::EngineObjects;
-use crate::{jobs, service_spec};
+use crate::service_spec;
+use crate::snapshot::{EngineObjects, jobs};
 
 /// How long Docker may take after a write to show that an update has started.
 const UPDATE_START_MS: i64 = 3_000;

@@ -26,7 +26,6 @@ mod audit_log;
 mod deployments;
 pub mod earlier_values;
 pub mod imports;
-mod jobs;
 mod lost_copies;
 mod names;
 mod objects;

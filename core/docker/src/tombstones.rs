@@ -8,9 +8,9 @@ use wardroom_keys::{OsRandom, password};
 
 use crate::names::{REVOKED_LABEL, STACK_LABEL, TOMBSTONE_LABEL, tombstone_name, version_labels};
 use crate::objects::Service;
-use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
-use crate::{deployments, jobs, stored_values};
+use crate::snapshot::{EngineObjects, jobs};
+use crate::{deployments, stored_values};
 
 /// The versions among `revoked_ids` whose values a revocation deletes.
 ///

@@ -14,9 +14,9 @@ use super::{PROGRESS_TIMEOUT, PhaseOutcome, Round, StallTimers};
 use crate::names::{display_name, version_labels};
 use crate::objects::FileChange;
 use crate::rotation_journal::{Journal, Phase, Progress};
-use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
-use crate::{deployments, jobs, read_values, stored_values};
+use crate::snapshot::{EngineObjects, jobs};
+use crate::{deployments, read_values, stored_values};
 
 /// The versions that a rotation away from `from_number` erases. An even earlier version stays if a service has it
 /// beside a later one, for example to check old signatures.

@@ -8,11 +8,11 @@ use std::collections::BTreeMap;
 
 use super::MoveError;
 use crate::deployments::{self, Obstacle};
-use crate::jobs::runs_once;
 use crate::names::VersionName;
 use crate::objects::{Service, ServiceSpec, Task};
 use crate::rotation_journal::{Journal, RotatedService};
 use crate::snapshot::EngineObjects;
+use crate::snapshot::jobs::runs_once;
 use crate::snapshot::versions::VersionedSecret;
 
 /// How many tasks may fail with the new version before the rotation fails.

@@ -14,12 +14,13 @@ use wardroom_api::{Labeled, RotationMessage};
 use wardroom_engine::json::{self, WithRaw};
 
 use super::engine_objects::{EngineObjects, count};
+use super::jobs;
 use super::tasks::{convert_task, file_records, normalize_slots};
 use super::versions::{self, VersionedSecret};
 use crate::names::is_internal_label;
 use crate::objects::{self, Reference, Templating};
 use crate::rotation_journal::{Journal, Phase};
-use crate::{jobs, service_spec};
+use crate::service_spec;
 
 /// The placeholder for the fingerprint of a new root certificate, which Docker does not show until the rotation ends.
 pub(crate) const NEW_ROOT: &str = "new";

@@ -7,6 +7,7 @@
 pub(crate) mod convert;
 mod engine_objects;
 pub(crate) mod held_secrets;
+pub(crate) mod jobs;
 mod poller;
 mod tasks;
 pub(crate) mod versions;

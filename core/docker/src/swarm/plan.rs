@@ -10,11 +10,11 @@ use wardroom_api::v1::{self, CheckLevel, Plan, PlanAction, PlanCheck, PlanStep, 
 use wardroom_api::{PARKED_CONSTRAINT, StackWarning};
 use wardroom_keys::{Placeholder, hex};
 
-use crate::jobs::{self, runs_once};
 use crate::names::{STACK_LABEL, display_name};
 use crate::objects::{Service, Task};
 use crate::rotation::erase;
 use crate::rotation_journal::{Journal, RotatedService};
+use crate::snapshot::jobs::{self, runs_once};
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{EngineObjects, SwarmSnapshot, TaskCounts};
 use crate::{deployments, tombstones};

@@ -11,9 +11,9 @@ use super::{CallResult, Swarm, check_plan_is_as_confirmed, not_found, unsupporte
 use crate::names::REVOKED_LABEL;
 use crate::objects::{FileChange, change_files};
 use crate::rotation_journal::{Journal, Phase, RotatedService};
-use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::VersionedSecret;
-use crate::{jobs, read_values, rotation, tombstones};
+use crate::snapshot::{EngineObjects, jobs};
+use crate::{read_values, rotation, tombstones};
 
 impl Swarm {
     /// Removes one version, or all versions, from the services and marks them as revoked. Deletes their values if it

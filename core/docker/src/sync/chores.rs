@@ -11,10 +11,10 @@ use std::collections::BTreeSet;
 
 use super::copies::Copies;
 use crate::deployments;
-use crate::jobs::{self, runs_once};
 use crate::names::{VersionName, display_name};
 use crate::objects::Service;
 use crate::snapshot::EngineObjects;
+use crate::snapshot::jobs::{self, runs_once};
 use crate::snapshot::versions::{Version, VersionedSecret};
 
 /// One change to the Swarm that cleans up a secret.

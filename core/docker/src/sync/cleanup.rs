@@ -8,11 +8,11 @@ use wardroom_engine::EngineError;
 use super::chores::{self, Chore};
 use super::secret::SecretError;
 use super::{SwarmSync, SyncedFile};
+use crate::deployments;
 use crate::names::{VersionName, display_name};
 use crate::objects::{FileChange, Service};
-use crate::snapshot::EngineObjects;
 use crate::snapshot::versions::{Version, VersionedSecret};
-use crate::{deployments, jobs};
+use crate::snapshot::{EngineObjects, jobs};
 
 /// When the cleanup updates a service, it records this text in a label of the service, as the author of the update. A
 /// rotation records its own id there instead.

@@ -11,9 +11,9 @@ use wardroom_api::{LostSwarmNode, v1};
 use super::SyncedFile;
 use super::containers::Containers;
 use crate::deployments;
-use crate::jobs::{self, runs_once};
 use crate::objects::{Node, Service};
 use crate::owner::{Owner, OwnerLabel, ValueId};
+use crate::snapshot::jobs::{self, runs_once};
 use crate::snapshot::versions::{Version, VersionedSecret};
 use crate::snapshot::{EngineObjects, held_secrets};
 

@@ -8,8 +8,8 @@ use serde_json::Value;
 use wardroom_api::PARKED_CONSTRAINT;
 use wardroom_engine::settings::field_mut;
 
+use super::EngineObjects;
 use crate::objects::{Service, Task};
-use crate::snapshot::EngineObjects;
 
 const CONSTRAINTS: &str = "/TaskTemplate/Placement/Constraints";
 /// How long Docker may take to create a job's first or next task.
