@@ -92,7 +92,7 @@ fn report_base_name(view: &ClusterView, secret: &Secret, findings: &mut Findings
             (Severity::Warning, format!("Docker has no secret named {name}"), "deployments that use this name fail")
         }
         (Some(base), Some(rotation)) if base.number > rotation.to && base.number == secret.current => (
-            Severity::Warning,
+            if rotation.erases_old { Severity::Failure } else { Severity::Warning },
             format!("{name} was created again after its rotation"),
             "an outdated stack file restores the old value",
         ),

@@ -123,7 +123,7 @@ fn report_reverted_service(secret: &Secret, user: &SwarmServiceUse<'_>, now_ms: 
     }
     let name = &secret.name;
     let service = &user.service.name;
-    let what = format!("Swarm service {service} was deployed with an earlier version of {name}");
+    let what = format!("Swarm service {service} was deployed with an earlier or unknown value of {name}");
     let why = format!(
         "wardroom updated it to v{} on {}, so `docker service rollback` no longer undoes that deployment",
         user.file_record.version,

@@ -4,7 +4,7 @@ use wardroom_api::v1::{self, RotationPhase, TaskState, VersionState};
 use wardroom_api::{CONFIG, ClusterView, service_of};
 
 use super::{CheckedGrant, Link, Step, StepResult, Why, swarm, task};
-use crate::{Backend, Capabilities, copies, grants, members};
+use crate::{Backend, Capabilities, copies, grants, members, secrets};
 
 /// Checks each of the service's grants of the secret, and the tasks that should get its file. If `task_id` is given,
 /// only that task is checked.
@@ -122,7 +122,12 @@ fn check_version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, ser
     };
 
     let selection = if grant.pinned == 0 { "uses the current version" } else { "is pinned" };
-    let link = if version.has_value() {
+    let last_rotation = view.rotation_of_secret(&secret.id).filter(|last| last.phase() == RotationPhase::Done);
+    let recreated = last_rotation.and_then(|last| secrets::recreated_after(view, &secret.id, last.to));
+    let link = if version.has_value() && (version.may_be_revoked || recreated.is_some_and(|new| new.number == number)) {
+        let text = format!("v{number} was created again without wardroom, and may have an old or revoked value");
+        Link::failed(Step::Version, text).with_command(format!("wardroom secret rotate --erase-old {name}"))
+    } else if version.has_value() {
         // A service of a Docker Swarm names one version, whichever is current.
         let subject = match Capabilities::of(view).backend {
             Backend::Wardroom => format!("the grant {selection}"),

@@ -6,9 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 use serde_json::{Value, json};
-use wardroom_api::StackWarning;
-use wardroom_api::VersionScope;
 use wardroom_api::v1::{self, Kind};
+use wardroom_api::{PARKED_CONSTRAINT, StackWarning, VersionScope};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::config_name::CONFIG_PREFIX;
 use wardroom_spec::config_name::display_name;
@@ -255,11 +254,13 @@ async fn wait_and_report(
     verdict.into_result()
 }
 
-/// Repeats the plan's warning that `docker stack deploy` may undo the change, because `--yes` skips the plan.
+/// Repeats what the plan says about the next `docker stack deploy`, which may undo the change or run a parked job,
+/// because `--yes` skips the plan.
 pub(super) fn note_stack_warning(plan: Option<&v1::Plan>, session: &Session) {
     let Some(plan) = plan else { return };
-    for warning in plan.checks.iter().filter_map(|check| StackWarning::parse(&check.text)) {
-        session.output.note(&warning.to_string());
+    let texts = plan.checks.iter().map(|check| &check.text);
+    for text in texts.filter(|text| StackWarning::parse(text).is_some() || text.contains(PARKED_CONSTRAINT)) {
+        session.output.note(text);
     }
 }
 
