@@ -121,10 +121,36 @@ fn a_name_that_a_stack_has_created_again_may_have_any_value() {
     swarm.docker(&["secret", "rm", "app_db"]).ok();
     deploy();
 
+    assert!(run("why app_web app_db").out.contains("v3 was created again without wardroom"));
     run("secret prune app_db --keep 0 --yes").ok();
     swarm.docker(&["secret", "inspect", "app_db_v2"]).ok();
     assert!(run("secret revoke app_db@2 --yes").ok().contains("may have the same value"));
     run("secret prune app_db --keep 0 --yes").ok();
     let report = run("secret exposure app_db@2").ok();
     assert!(report.contains("(not closed)") && report.contains("rotate --erase-old app_db"), "{report}");
+}
+
+#[test]
+fn no_stack_file_restores_a_revoked_secret() {
+    let Some(swarm) = Swarm::or_skip("a revoked secret of a stack") else { return };
+    let dir = tempfile::tempdir().unwrap();
+    swarm.docker(&["secret", "create", "ext", &file(dir.path(), "leaked")]).ok();
+    let stack = dir.path().join("app.yml").display().to_string();
+    let deploy = |definition: &str| {
+        std::fs::write(&stack, LEAKED.replace("{file: leaked}", definition)).unwrap();
+        swarm.docker(&["stack", "deploy", "--resolve-image", "never", "-c", &stack, "app"])
+    };
+    let run = |line: &str| swarm.run(&line.split(' ').collect::<Vec<_>>());
+    deploy("{file: leaked}").ok();
+    run("secret revoke app_db --yes").ok();
+    run("secret prune app_db --keep 0 --yes").ok();
+    swarm.docker(&["stack", "rm", "app"]).ok();
+    let names = || swarm.docker(&["secret", "ls", "--format", "{{.Name}}"]).ok();
+    assert_eq!(names().split_whitespace().collect::<Vec<_>>(), ["APP_DB", "ext"]);
+    deploy("{file: leaked}").refused(1, &["only updates to Labels"]);
+    deploy("{external: true, name: app_db}").refused(1, &["secret not found"]);
+
+    run(&format!("secret rotate app_db {} --yes", file(dir.path(), "new"))).ok();
+    assert_eq!(names().split_whitespace().collect::<Vec<_>>(), ["app_db", "app_db_v2", "ext"]);
+    deploy("{file: new}").ok();
 }

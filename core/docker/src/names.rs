@@ -66,10 +66,6 @@ pub(crate) const REMOVED_LABEL: &str = "com.wardroom.removed";
 /// On a tombstone: the id, the name and the creation time of the revoked version that it stands for.
 pub(crate) const TOMBSTONE_LABEL: &str = "com.wardroom.tombstone";
 
-pub(crate) fn tombstone_name(version_id: &str) -> String {
-    format!("revoked-{version_id}")
-}
-
 /// Derives an id that looks like Docker's by hashing a name. The same name always gives the same id, so a secret keeps
 /// its id while the Docker objects that hold its versions come and go.
 pub(crate) fn id_from_name(name: &str) -> String {

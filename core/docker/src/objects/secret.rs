@@ -15,6 +15,9 @@ pub(crate) struct Secret {
     pub(crate) created_at: Time,
     pub(crate) updated_at: Time,
     pub(crate) spec: SecretSpec,
+    /// Docker's id of the tombstone, if this is one. `id` is then that of the deleted secret.
+    #[serde(skip)]
+    pub(crate) tombstone_id: Option<String>,
 }
 
 impl Secret {

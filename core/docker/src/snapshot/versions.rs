@@ -12,7 +12,7 @@ use wardroom_engine::objects::Labels;
 use super::EngineObjects;
 use crate::names::{
     CONFIG_PREFIX, REVOKED_LABEL, SECRET_LABEL, STACK_LABEL, TOMBSTONE_LABEL, VERSION_LABEL, VersionName, collection,
-    display_name, id_from_name, is_internal_label, tombstone_name,
+    display_name, id_from_name, is_internal_label,
 };
 use crate::objects::{Secret, ServiceSpec};
 use crate::owner::{OWNER_LABEL, Owner, OwnerLabel};
@@ -193,8 +193,7 @@ impl VersionedSecret {
 
     /// Returns the path of a version in Docker's API, such as `secrets/ID`.
     pub(crate) fn path_of(&self, version: &Version) -> String {
-        let id = &version.docker.id;
-        format!("{}/{}", collection(&self.name), if version.is_tombstone() { tombstone_name(id) } else { id.clone() })
+        format!("{}/{}", collection(&self.name), version.docker.tombstone_id.as_ref().unwrap_or(&version.docker.id))
     }
 
     /// Returns the service of a wardroom cluster that copies this secret into the Swarm and keeps it up to date.
@@ -240,15 +239,16 @@ pub(crate) fn restore_revocations(docker: &mut EngineObjects) {
 }
 
 /// Gives each tombstone the identity of its version, by which tasks and journals refer to it. Leaves it out if Docker
-/// still has that version. This changes only the in-memory copy.
+/// still has that version, or another tombstone of it. This changes only the in-memory copy.
 pub(crate) fn resolve_tombstones(docker: &mut EngineObjects) {
-    let stored_ids: BTreeSet<String> = docker.secrets.iter().map(|secret| secret.id.clone()).collect();
+    let mut stored_ids: BTreeSet<String> = docker.secrets.iter().map(|secret| secret.id.clone()).collect();
     docker.secrets.retain_mut(|secret| {
         let identity = secret.spec.labels.get(TOMBSTONE_LABEL).map_or("", String::as_str);
         let [id, name, created_ms] = identity.split(' ').collect::<Vec<_>>()[..] else { return true };
-        (secret.id, secret.spec.name) = (id.to_owned(), name.to_owned());
+        secret.tombstone_id = Some(std::mem::replace(&mut secret.id, id.to_owned()));
+        name.clone_into(&mut secret.spec.name);
         secret.created_at.unix_ms = created_ms.parse().unwrap_or_default();
-        !stored_ids.contains(id)
+        stored_ids.insert(id.to_owned())
     });
 }
 

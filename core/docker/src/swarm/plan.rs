@@ -265,6 +265,8 @@ pub(super) fn plan_revocation(
     let revoked = secret.stored_versions().filter(|version| version_ids.contains(&version.docker.id));
     let stack_warning = if revoked.filter(|version| !version.is_tombstone()).count() > deleted.len() {
         "restores the revoked value; `wardroom stack deploy` does not"
+    } else if deleted.iter().any(|version| version.docker.spec.name == secret.name) {
+        "fails until you rotate the secret"
     } else {
         "fails until you rotate the secret, or restores the revoked value if the stack has it in a `file`"
     };

@@ -133,6 +133,9 @@ fn why_still_needed(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version:
             owner.service
         ));
     }
+    if version.is_tombstone() && version.docker.spec.name == secret.name {
+        return Some("its record keeps a stack's `file` from restoring the revoked value".to_owned());
+    }
     if let Some(journal) = secret.journals().find(|journal| journal.may_restore(id)) {
         return Some(format!("rotation {} may return to it", journal.id));
     }
