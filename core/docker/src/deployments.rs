@@ -10,7 +10,7 @@ use std::fmt;
 
 use serde_json::Value;
 use wardroom_api::plural::counted;
-use wardroom_api::v1;
+use wardroom_api::{OUTAGE, v1};
 use wardroom_engine::{Engine, EngineError, OUTDATED};
 
 use crate::names::VersionName;
@@ -169,7 +169,12 @@ fn count_ended_replicas(docker: &EngineObjects, service: &Service) -> usize {
 /// Returns a warning if an update stops all tasks of the service at once.
 pub(crate) fn outage_warning(docker: &EngineObjects, service: &Service) -> Option<String> {
     let (spec, running) = spec_of_server(docker, service)?;
-    spec.outage_warning(running)
+    let warning = spec.outage_warning(running)?;
+    if jobs::may_run_once(service) {
+        // The usual advice would run a migration twice at the same time.
+        return Some(format!("{}{OUTAGE}its only task restarts; if it is a migration, it runs again", spec.name));
+    }
+    Some(warning)
 }
 
 /// Returns a warning if Docker may stop all tasks of the service before it reacts to the failure of the first new one.

@@ -206,6 +206,17 @@ fn only_services_that_have_ended_for_good_are_left_out_of_a_rotation() {
 }
 
 #[test]
+fn the_outage_warning_of_a_possible_migration_does_not_advise_a_second_task() {
+    let mut spec = spec("old");
+    spec["Mode"]["Replicated"]["Replicas"] = json!(1);
+    spec["UpdateConfig"] = Value::Null;
+    spec["TaskTemplate"]["RestartPolicy"] = json!({ "Condition": "on-failure" });
+    let docker = snapshot(&spec, &Value::Null, &[task("old", "running", "running")]).docker;
+    let warning = crate::deployments::outage_warning(&docker, &docker.services[0]).unwrap_or_default();
+    assert!(warning.ends_with("if it is a migration, it runs again"), "{warning}");
+}
+
+#[test]
 fn a_service_keeps_an_earlier_version_beside_the_current_one() {
     let secret = |id: &str, number: &str| {
         let labels = json!({ "com.wardroom.secret": "db", "com.wardroom.version": number });
