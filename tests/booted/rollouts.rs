@@ -150,7 +150,8 @@ pub(crate) fn a_reload_does_not_verify_variables(m1: &Machine) {
     assert!(m1.ok("wardroom why env env_key").contains("an earlier value may be in use on m1"));
 
     m1.ok("cp /etc/systemd/system/env.service /etc/systemd/system/twin.service");
-    m1.ok("wardroom service update --restart-unit twin env; systemctl restart env");
+    // The replaced file outlasts this monitor time.
+    m1.ok("wardroom service update --restart-unit twin --update-monitor 500ms env; systemctl restart env");
     let result = m1.ok("wardroom secret rotate env_key --generate 16 --yes");
     assert!(result.contains("env may keep the old value"), "another unit's start is no reload: {result}");
     assert!(m1.ok("wardroom secret holders env_key").contains("(env.service on m1 may have the value)"));

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, Service, ServiceSpec};
+use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, Service, ServiceSpec, Task};
 use wardroom_api::{ClusterView, ProgramHealth, RESTARTS_LABEL, TaskActivity};
 use wardroom_spec::enum_names;
 use wardroom_view::copies::swarm;
@@ -136,6 +136,23 @@ impl DeliveryStatus {
         }
         format!("waiting for {}", self.waiting.join(", "))
     }
+}
+
+/// Whether a worker is about to name the units that still have `version`. It does so when it erases the replaced file,
+/// which may be after a short monitor time.
+pub(super) fn awaits_readers_of(view: &ClusterView, secret_id: &str, version: u32) -> bool {
+    let files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
+    let mut read = files.filter(|file| file.version == version && file.reading() == Reading::Read);
+    read.any(|file| {
+        let spec = view.service_named(wardroom_api::service_of(&file.task_name)).and_then(|found| found.spec.as_ref());
+        let task = view.tasks.get(&file.task_id);
+        let is_assigned =
+            |task: &Task| task.files.iter().any(|own| own.secret_id == secret_id && own.version == version);
+        file.state() != FileRecordState::Erased
+            && spec.is_some_and(|spec| spec.reload_hook().is_some())
+            && task.is_some_and(|task| !is_assigned(task))
+            && !view.nodes.get(&file.node_id).is_some_and(members::is_down)
+    })
 }
 
 fn units_left_behind(view: &ClusterView, service: Option<&Service>, file: &FileRecord) -> Option<String> {

@@ -17,6 +17,9 @@ use super::delivery::DeliveryStatus;
 use super::{DEFAULT_STALL_TIMEOUT, NO_STALL_TIMEOUT, Verdict, VerdictInputs, leftovers};
 use crate::output::NoteLevel;
 
+/// Longer than a worker keeps a replaced file that no program has open.
+const READERS_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// How long we wait for the replaced tasks to stop, and for their workers to confirm that the old value is erased.
 const ERASURE_TIMEOUT: Duration = Duration::from_secs(30);
 /// How long to wait for an old value to be erased if we already know that something prevents that.
@@ -42,9 +45,10 @@ pub(super) fn judge(inputs: &VerdictInputs<'_>, id: &str, is_cancelled: bool) ->
         }
         (RotationPhase::Done, true) => {
             let text = format!("the rotation of {name} to version {to} finished before it could be cancelled");
-            Verdict::failed(Report::new(Exit::Conflict, text).hint(format!(
-                "rotate to the old value again, or revoke the new version: wardroom secret revoke {name}@{to}"
-            )))
+            Verdict::failed(
+                Report::new(Exit::Conflict, text)
+                    .hint(format!("to return to the old value, run `wardroom secret rollback {name}`")),
+            )
         }
         _ => judge_failed(inputs, rotation),
     }
@@ -135,6 +139,10 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
         Some(verdict) if verdict.is_under_way() => return verdict,
         failure_if_any => failure_if_any,
     };
+
+    if !inputs.has_stalled && super::delivery::awaits_readers_of(view, secret_id, *from) {
+        return Verdict::under_way(format!("{achieved}; checking who still has the old value"), READERS_TIMEOUT);
+    }
 
     let delivery = DeliveryStatus::of_version(view, secret_id, *to);
     let mut verdict = cleanup_failure.unwrap_or_else(|| {
