@@ -129,13 +129,18 @@ impl Terminal {
     #[track_caller]
     pub fn confirm_with_name(&mut self, name: &str, text: &str) {
         self.type_name(name);
-        self.keys("\r");
-        let is_answer = |screen: &str| screen.contains(text) || screen.contains("press the key again");
-        for _ in 0..20 {
-            if self.until(text, is_answer).contains(text) {
+        let is_refusal = |screen: &str| screen.contains("press the key again");
+        for _ in 0..200 {
+            self.keys("\r");
+            if self.until(text, |screen| screen.contains(text) || is_refusal(screen)).contains(text) {
                 return;
             }
-            self.press_and_await_output("\r");
+            // Clear the refusal, or it would look like the answer to the next press. Two presses that the console reads
+            // together are a paste.
+            self.keys("\x7f");
+            self.until("the refusal is gone", |screen| !is_refusal(screen));
+            self.keys(&name[name.len() - 1..]);
+            self.shows(&format!("to confirm  {name}"));
         }
         self.shows(text);
     }
