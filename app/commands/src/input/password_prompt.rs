@@ -84,6 +84,8 @@ fn prompt_on_terminal(prompt: &str, hint: &str) -> Result<Answer, Report> {
     writeln!(stderr).map_err(terminal_error)?;
     match typed.map_err(terminal_error)? {
         Typed::Line(line) => Ok(Answer { line: Some(line), has_more_lines }),
+        Typed::ControlKey => Err(Report::usage("the input contains a control key, such as Ctrl-V, an arrow or tab")
+            .hint(format!("try again; most terminals paste with Ctrl-Shift-V. Otherwise, {hint}"))),
         Typed::Cancelled => Ok(Answer { line: None, has_more_lines: false }),
         Typed::TooLong => Err(Report::usage(format!("the line is longer than {LINE_BYTES_MAX} bytes")).hint(hint)),
     }
@@ -155,6 +157,8 @@ impl Drop for NoEcho {
 enum Typed {
     Line(SecretBytes),
     Cancelled,
+    /// The line has a key that was meant to paste or edit. The user cannot see that it did neither.
+    ControlKey,
     TooLong,
 }
 
@@ -185,14 +189,21 @@ impl Line {
     /// Applies one typed byte to the line. Returns the result if the byte ends the input.
     fn apply_byte(&mut self, byte: u8) -> Option<Typed> {
         match byte {
+            b'\r' | b'\n' if self.0.iter().any(u8::is_ascii_control) => return Some(Typed::ControlKey),
             b'\r' | b'\n' => return Some(Typed::Line(SecretBytes::new(std::mem::take(&mut *self.0)))),
             0x03 | 0x04 => return Some(Typed::Cancelled), // control-C, control-D
             0x15 => self.0.zeroize(),                     // control-U
+            0x17 => self.erase_word(),                    // control-W
             0x08 | 0x7f => self.erase_character(),        // backspace, delete
             _ if self.0.len() == LINE_BYTES_MAX => return Some(Typed::TooLong),
             byte => self.0.push(byte),
         }
         None
+    }
+
+    fn erase_word(&mut self) {
+        let space = self.0.trim_ascii_end().iter().rposition(u8::is_ascii_whitespace);
+        self.0.truncate(space.map_or(0, |index| index + 1));
     }
 
     /// Removes the last character, which may have several bytes.
@@ -231,7 +242,11 @@ mod tests {
         assert_eq!(typed("grü\u{8}u\n").as_deref(), Some("gru"));
         assert_eq!(typed("wrong\u{15}right\n").as_deref(), Some("right"));
         assert_eq!(typed("\u{7f}\n").as_deref(), Some(""));
-        assert_eq!(typed("abc\u{3}"), None);
+        assert_eq!(typed("one tow \u{17}two\n").as_deref(), Some("one two"));
+        assert_eq!(typed("\u{16}\u{7f}pasted\n").as_deref(), Some("pasted"));
+        for refused in ["abc\u{3}", "\u{16}\n", "\u{16}pasted\n", "ac\u{1b}[Db\n", "a\t\n"] {
+            assert_eq!(typed(refused), None, "{refused:?}");
+        }
         assert_eq!(typed(&format!("{}\n", "x".repeat(LINE_BYTES_MAX + 1))), None);
     }
 
