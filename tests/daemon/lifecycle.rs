@@ -21,7 +21,7 @@ pub(crate) fn daemon(dir: &Path, name: &str) -> Daemon {
     Daemon::local(&binary(), dir, name)
 }
 
-fn init(daemon: &Daemon) {
+pub(super) fn init(daemon: &Daemon) {
     daemon.run(&["swarm", "init", "--listen-addr", &daemon.address]).ok();
 }
 

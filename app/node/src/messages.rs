@@ -26,8 +26,8 @@ pub const AUTOLOCK_OFF: &str = "this manager cannot be locked, because autolock 
                                 it on first with \"wardroom swarm update --autolock=true\", and save the unlock key.";
 pub const LOCKED_LEAVE: &str = "Swarm is encrypted and locked. Please unlock it first or use `--force` to ignore this \
                                 message.";
-pub const BROKEN_LEAVE: &str = "This manager is not running, and leaving erases its data, which may be the last copy. \
-                                Read \"wardroom help recovery\" first, or use `--force` to ignore this message.";
+pub const BROKEN_LEAVE: &str = "This manager is not running, and its data may be the last copy. Read \"wardroom help \
+    recovery\" first. With `--force`, the data is erased if another manager responds, and otherwise moved aside.";
 /// Prefix of errors for requests that need an unlocked manager.
 pub const UNLOCK_FIRST: &str = "This manager is locked. Unlock it first with \"wardroom swarm unlock\"";
 pub const ONLY_MANAGERS_LOCK: &str = "only managers can be locked: a worker has no encrypted data on its disk";
@@ -52,12 +52,20 @@ pub fn locked_message(surviving_tasks: usize) -> String {
     format!("{LOCKED} This manager keeps {tasks} running; {their} files cannot be revoked until it is unlocked.")
 }
 
+pub fn majority_is_running(others: &[String]) -> String {
+    format!(
+        "a majority of the managers is running, including {}, so a new cluster would split this one in two; if they \
+         cannot work together, first stop their daemons for good: see `wardroom help recovery`",
+        others.join(" and ")
+    )
+}
+
 /// Returns the status of a node that the manager at `address` refuses after a restore or a forced new cluster.
 pub fn left_behind(address: &str) -> String {
     format!(
         "the manager at {address} was restored or forced without this node, whose tasks keep their values; if the old \
          cluster is gone for good, run `wardroom swarm leave --force` here, which stops its tasks and deletes its \
-         data, and join again"
+         data, and join again; on a manager, first save any newer values with `wardroom backup create FILE`"
     )
 }
 

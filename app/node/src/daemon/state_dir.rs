@@ -6,6 +6,7 @@
 //! engine           the address of the container engine that runs its tasks (engine_file.rs)
 //! identity/        the node's certificate, its key and the trusted roots; before the node is admitted, only the key
 //! manager/         a manager's keyring, encrypted log and snapshots
+//! saved/ID/        the state directory of a manager that has left while it was damaged or locked
 //! ```
 
 use std::fs::{self, DirBuilder};
@@ -28,6 +29,7 @@ use crate::reports::{to_report, to_report_with_context};
 
 pub const IDENTITY_DIR: &str = "identity";
 pub const MANAGER_DIR: &str = "manager";
+const SAVED_DIR: &str = "saved";
 
 /// A node's state directory, which this process has locked.
 pub struct StateDir {
@@ -153,6 +155,22 @@ impl StateDir {
         Manifest::remove(&self.dir)
     }
 
+    /// Moves the node's keys and data into a state directory of their own, durably, and returns its path.
+    pub fn move_aside(&self, manifest: &Manifest) -> Result<PathBuf, Report> {
+        let saved = self.dir.join(SAVED_DIR).join(&manifest.node_id);
+        let move_files = || {
+            DirBuilder::new().recursive(true).mode(0o700).create(&saved)?;
+            manifest.write(&saved)?;
+            // An interrupted attempt may have moved one of them.
+            for name in [IDENTITY_DIR, MANAGER_DIR].into_iter().filter(|name| !saved.join(name).exists()) {
+                fs::rename(self.dir.join(name), saved.join(name))?;
+            }
+            saved.ancestors().take(3).try_for_each(|dir| fs::File::open(dir)?.sync_all())
+        };
+        move_files().map_err(|error| cannot_use(&saved, &error))?;
+        Ok(saved)
+    }
+
     /// Fails if the directory contains a certificate or manager data that a new node would overwrite.
     ///
     /// This is called when there is no manifest. Such data was therefore copied here, or its manifest was lost.
@@ -205,8 +223,16 @@ fn check_contents(dir: &Path) -> Result<(), Report> {
     }
 
     let temporary_manifest = format!("{MANIFEST}.new");
-    let expected_names =
-        [LOCK_FILE, ENGINE_FILE, IDENTITY_DIR, MANAGER_DIR, hooks::HOOKS_DIR, LOST_AND_FOUND, &temporary_manifest];
+    let expected_names = [
+        LOCK_FILE,
+        ENGINE_FILE,
+        IDENTITY_DIR,
+        MANAGER_DIR,
+        SAVED_DIR,
+        hooks::HOOKS_DIR,
+        LOST_AND_FOUND,
+        &temporary_manifest,
+    ];
     match dir_lock::find_unexpected_file(dir, &expected_names).map_err(|error| cannot_use(dir, &error))? {
         None => Ok(()),
         Some(name) => Err(Report::new(

@@ -319,6 +319,8 @@ pub struct Caller {
     /// empty for an admin by the socket's group, and for root
     #[prost(string, tag = "2")]
     pub operator_id: ::prost::alloc::string::String,
+    #[prost(enumeration = "OperatorRole", tag = "3")]
+    pub role: i32,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateTeamRequest {
@@ -855,6 +857,9 @@ pub struct Secret {
     pub database_check: ::core::option::Option<DatabaseCheck>,
     #[prost(message, repeated, tag = "24")]
     pub shared_values: ::prost::alloc::vec::Vec<SharedValue>,
+    /// on a Docker Swarm: a wardroom cluster keeps it there, and only that can change it
+    #[prost(bool, tag = "25")]
+    pub is_synced: bool,
 }
 /// A version of another secret that had the same value as `version`, when that was revoked or told to be erased.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4587,6 +4592,9 @@ pub struct ListResponse {
     /// with ListRequest.summary
     #[prost(message, optional, tag = "4")]
     pub left_out: ::core::option::Option<SecretsLeftOut>,
+    /// with KIND_CLUSTER
+    #[prost(message, optional, tag = "5")]
+    pub caller: ::core::option::Option<Caller>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct WatchRequest {
@@ -4905,6 +4913,9 @@ pub struct TestSourceResponse {
     /// a problem that is expected soon
     #[prost(string, tag = "4")]
     pub remark: ::prost::alloc::string::String,
+    /// the settings of the stored source that the tested definition lacks
+    #[prost(string, repeated, tag = "5")]
+    pub dropped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct EnterTaskRequest {
@@ -8131,8 +8142,12 @@ pub struct LeaveRequest {
     #[prost(bool, tag = "1")]
     pub force: bool,
 }
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LeaveResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaveResponse {
+    /// where the data of a damaged or locked manager was moved; empty: it was erased
+    #[prost(string, tag = "1")]
+    pub saved_in: ::prost::alloc::string::String,
+}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RestoreRequest {
     /// in the first message only

@@ -235,7 +235,13 @@ pub async fn leave(force: bool, session: &mut Session) -> Result<(), Report> {
     if !session.approve(Ask::Never, Calls::default().partial(), super::plans::leave(force, session)).await? {
         return Ok(());
     }
-    session.call_daemon(v1::LeaveRequest { force }).await?;
+    let v1::LeaveResponse { saved_in } = session.call_daemon(v1::LeaveRequest { force }).await?;
+    if !saved_in.is_empty() {
+        session.output.warn(&format!(
+            "this manager's data may be the last copy, so it was moved to {saved_in}; it contains every secret, so \
+             delete it once the cluster works without it"
+        ));
+    }
     session.output.note(&format!("{}; other programs keep the values that they have read", super::plans::TASKS_STOP));
     session.output.line_or_json("Node left the swarm.", &json!({ "left": true }))
 }

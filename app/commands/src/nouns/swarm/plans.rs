@@ -155,6 +155,7 @@ pub async fn leave(force: bool, session: &Session) -> Result<Plan, Report> {
         plan.step(PlanAction::Destroy, "state", "this manager's copy of all secrets, and its keys");
         if force {
             plan.warn("if this is the last manager, only a backup can restore the secrets");
+            plan.step(PlanAction::Keep, "state", "if this manager is damaged or locked, and finds no other one");
         } else {
             plan.refuse("this node is a manager: demote it first, or add --force");
         }

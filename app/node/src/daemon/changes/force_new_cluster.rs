@@ -16,6 +16,8 @@ use wardroom_manager::{Manager, NewClusterSource, decrypt_root, force_new_cluste
 
 use super::init::{Addresses, ListenPort, init_response, restored_keyring};
 use super::resume::start_agent;
+use crate::daemon::member::Member;
+use crate::daemon::reconcile::manager_addresses;
 use crate::daemon::self_test::probe_manager;
 use crate::daemon::supervisor::{Node, Supervisor, stop_agent};
 use crate::files::key_store::OpenManagerKeys;
@@ -28,6 +30,12 @@ use crate::requests::Restore;
 
 /// How long to wait for the sole manager of a recovered cluster to elect itself as leader.
 const ELECTION_TIMEOUT: Duration = Duration::from_secs(30);
+
+pub(super) struct OtherManagers {
+    /// The addresses of those that respond.
+    pub(super) running: Vec<String>,
+    total: usize,
+}
 
 impl Supervisor {
     /// Implements `wardroom swarm init --force-new-cluster` on a manager.
@@ -49,6 +57,14 @@ impl Supervisor {
             )));
         }
 
+        // An interrupted attempt has to be finished, whoever has returned since.
+        if member.manifest.phase != Phase::Refounding {
+            let OtherManagers { running, total } = self.find_other_managers(member).await;
+            if !running.is_empty() && 2 * (running.len() + 1) > total + 1 {
+                return Err(Refusal::wrong_state(messages::majority_is_running(&running)));
+            }
+        }
+
         let mut manifest = member.manifest.clone();
         if !request.listen.is_empty() || !request.advertise.is_empty() {
             let listen = if request.listen.is_empty() { &manifest.listen } else { &request.listen };
@@ -62,6 +78,16 @@ impl Supervisor {
 
         self.continue_as_only_manager(manifest, actor).await?;
         Ok(init_response(&self.require_member()?.manifest, &self.worker_token()?))
+    }
+
+    /// Asks the other managers directly, because this node's own manager may be damaged.
+    pub(super) async fn find_other_managers(&self, member: &Member) -> OtherManagers {
+        let mut addresses = manager_addresses(member);
+        addresses.retain(|address| *address != member.manifest.advertise);
+        let total = addresses.len();
+        let probes = addresses.into_iter().map(|address| probe_manager(&*self.environment.net, &member.tls, address));
+        let contacts = join_all(probes).await.into_iter().filter(|contact| contact.problem.is_empty());
+        OtherManagers { running: contacts.map(|contact| contact.address).collect(), total }
     }
 
     /// Finishes a `--force-new-cluster` that was interrupted. If that fails, the next start or a repeated command tries

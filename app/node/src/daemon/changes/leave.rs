@@ -25,6 +25,12 @@ impl Supervisor {
     /// Implements `wardroom swarm leave`: stops the node and erases all its data. A manager only leaves with `force`.
     pub async fn leave(&mut self, force: bool) -> Result<v1::LeaveResponse, Refusal> {
         let mut manifest = self.check_can_leave(force)?.clone();
+        let mut response = v1::LeaveResponse::default();
+        if self.may_have_last_copy().await {
+            // This comes first, because the next start erases a node that has begun to leave.
+            response.saved_in = self.state_dir.move_aside(&manifest)?.display().to_string();
+            tracing::warn!(directory = response.saved_in, "the data of this manager was moved aside");
+        }
         manifest.phase = Phase::Leaving;
         if matches!(self.node, Node::Member(_) | Node::Locked { .. }) {
             // If the daemon crashes after this, the next start finishes leaving.
@@ -42,7 +48,21 @@ impl Supervisor {
         self.node = Node::None;
         self.erasure_retry.reset();
         tracing::info!("this node has left its cluster");
-        Ok(v1::LeaveResponse {})
+        Ok(response)
+    }
+
+    /// Whether this is a damaged or locked manager, whose data cannot be backed up, and no other manager responds.
+    async fn may_have_last_copy(&self) -> bool {
+        let is_alone = match &self.node {
+            Node::None => false,
+            Node::Broken { manifest, .. } | Node::Locked { manifest, .. } => has_manager_data(manifest),
+            Node::Member(member) => {
+                has_manager_data(&member.manifest)
+                    && member.manager.is_none()
+                    && self.find_other_managers(member).await.running.is_empty()
+            }
+        };
+        is_alone && self.state_dir.has_manager_files().unwrap_or(true)
     }
 
     /// Returns the node's manifest if the node may leave. As in Docker, a manager may only leave with `force`.
@@ -137,11 +157,8 @@ fn has_manager_data(manifest: &Manifest) -> bool {
 
 /// Returns the error for a manager that tries to leave without `--force`. It explains the effect on the quorum.
 fn manager_leave_error(member: &Member) -> Refusal {
-    let counts = match &member.manager {
-        Some(manager) if member.is_voter => Some(count_managers(manager)),
-        _ => None,
-    };
-    Refusal::wrong_state(messages::manager_leave_warning(counts))
+    let Some(manager) = &member.manager else { return Refusal::wrong_state(messages::BROKEN_LEAVE) };
+    Refusal::wrong_state(messages::manager_leave_warning(member.is_voter.then(|| count_managers(manager))))
 }
 
 fn is_only_manager(member: &Member) -> bool {
