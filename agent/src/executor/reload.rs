@@ -20,7 +20,7 @@ use wardroom_api::v1::{PidfileSignal, Reload, ReloadCommand, RunSpec};
 use super::Job;
 use super::process::{SignalError, parse_signal, pid_of};
 use super::shim::SECRETS_DIR;
-use crate::output::read_tail;
+use crate::output::read_ends;
 use crate::sandbox::HiddenDirectoryHint;
 
 pub(super) const TIMEOUT: Duration = Duration::from_millis(RELOAD_TIMEOUT_MS);
@@ -170,7 +170,7 @@ pub(super) async fn run_command(
     on_start(group.leader);
 
     let completion = async {
-        let stderr = read_tail(child.stderr.take()).await;
+        let stderr = read_ends(child.stderr.take()).await;
         let status = child.wait().await;
         // The process was reaped, so its id may be reused from now on.
         group.leader = None;
@@ -222,6 +222,8 @@ mod tests {
     async fn the_error_contains_the_output_of_a_failed_command() {
         let error = notify(&sh("echo 'bad config' >&2; exit 3"), &job()).await.unwrap_err().to_string();
         assert_eq!(error, "the reload command failed: bad config (exit status: 3)");
+        let error = notify(&sh("(echo 'unknown flag'; seq 9999) >&2; false"), &job()).await.unwrap_err().to_string();
+        assert!(error.contains("failed: unknown flag 1 2") && error.contains("9998 9999"), "{error}");
         let gone = command(&["/no/such/program"]);
         let error = notify(&gone, &job()).await.unwrap_err().to_string();
         assert!(error.contains("No such file"), "{error}");

@@ -15,8 +15,8 @@ use super::{Log, Stream};
 const READ_BYTES: usize = 8 * 1024;
 /// How long to wait after the end of a workload for output of processes that outlive it.
 const LAST_OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
-/// How many bytes from the end of a failed command's output are kept for the error message.
-const TAIL_BYTES: usize = 4096;
+/// How many bytes from each end of a failed command's output are kept for the error message.
+const END_BYTES: usize = 4096;
 
 pub(super) const LINE_BYTES_MAX: usize = 16 * 1024;
 /// How much of an unfinished line is buffered before its first [`LINE_BYTES_MAX`] bytes are written to the log.
@@ -70,19 +70,27 @@ impl OutputReaders {
     }
 }
 
-/// Reads a stream to its end. Returns only its last 4 KiB, because those usually explain an error.
-pub async fn read_tail(source: Option<impl AsyncRead + Unpin>) -> SecretBytes {
-    let mut tail = SecretBytes::default();
-    let Some(mut source) = source else { return tail };
+/// Reads a stream to its end. Returns only its first and last lines, because those usually explain an error.
+pub async fn read_ends(source: Option<impl AsyncRead + Unpin>) -> SecretBytes {
+    let mut kept = SecretBytes::default();
+    let Some(mut source) = source else { return kept };
+    let is_line_end = |byte: &u8| *byte == b'\n';
+    let mut head_length = None;
     loop {
-        let mut buffer = vec![0; TAIL_BYTES];
+        let mut buffer = vec![0; END_BYTES];
         let length = source.read(&mut buffer).await.unwrap_or(0);
         let buffer = SecretBytes::new(buffer);
         if length == 0 {
-            return tail;
+            return kept;
         }
-        let excess = (tail.len() + length).saturating_sub(TAIL_BYTES);
-        tail = SecretBytes::new([&tail.expose()[excess..], &buffer.expose()[..length]].concat());
+        kept = SecretBytes::new([kept.expose(), &buffer.expose()[..length]].concat());
+        if kept.len() > 2 * END_BYTES {
+            // Cut between lines, because half of a secret value would not be masked.
+            let (head, tail) = (&kept.expose()[..END_BYTES], &kept.expose()[kept.len() - END_BYTES..]);
+            let head_length = head_length.get_or_insert(head.iter().rposition(is_line_end).map_or(0, |end| end + 1));
+            let tail_start = tail.trim_ascii_end().iter().position(is_line_end).map_or(0, |end| end + 1);
+            kept = SecretBytes::new([&head[..*head_length], &tail[tail_start..]].concat());
+        }
     }
 }
 

@@ -1,12 +1,14 @@
 //! Masks secret values in a line: every value that the task has or had, in plain text, base64 or hexadecimal. A value
-//! of several lines is searched for line by line, and a long value in pieces.
+//! of several lines is searched for line by line, and a long value in pieces. The passwords and keys inside a value are
+//! masked too, because programs cut them out of a URL or JSON.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use aho_corasick::{AhoCorasick, MatchKind};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
+use wardroom_api::scan::extract_pieces;
 use wardroom_keys::{SecretBytes, hex};
 
 use super::fingerprints::{Fingerprints, SavedFingerprints};
@@ -165,8 +167,22 @@ fn all_search_patterns(values: &BTreeMap<VersionId, Arc<Value>>) -> Vec<SecretBy
     values.values().flat_map(|value| search_patterns(value.bytes.expose())).collect()
 }
 
-/// Returns the texts that reveal one value: the value or each of its lines, and its base64 and hexadecimal encodings.
+/// Returns the texts that reveal one value, or a password in it.
 fn search_patterns(value: &[u8]) -> Vec<SecretBytes> {
+    let lines: BTreeSet<&[u8]> = value.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii).collect();
+    let mut patterns = spellings(value);
+    for part in extract_pieces(value).iter().filter(|part| !lines.contains(part.whole.as_slice())) {
+        if value.len() <= ENCODED_BYTES_MAX {
+            patterns.extend(spellings(&part.whole));
+        } else {
+            push_in_pieces(&part.whole, &mut patterns);
+        }
+    }
+    patterns
+}
+
+/// Returns the value or each of its lines, and its base64 and hexadecimal encodings.
+fn spellings(value: &[u8]) -> Vec<SecretBytes> {
     let trimmed = value.trim_ascii_end();
     let mut patterns = Vec::new();
     if trimmed.contains(&b'\n') {
@@ -207,13 +223,22 @@ fn push_in_pieces(text: &[u8], patterns: &mut Vec<SecretBytes>) {
     }
 }
 
-/// Joins `text` into one line without control characters, and returns its last [`EXCERPT_CHARS_MAX`] characters.
+/// Joins `text` into one line without control characters, and cuts out what exceeds [`EXCERPT_CHARS_MAX`].
 pub(super) fn one_line(text: &[u8]) -> String {
     let text = String::from_utf8_lossy(text);
     let parts: Vec<&str> = text.split(char::is_control).map(str::trim).filter(|part| !part.is_empty()).collect();
     let line = parts.join(" ");
-    let excess = line.chars().count().saturating_sub(EXCERPT_CHARS_MAX);
-    line.chars().skip(excess).collect()
+    let characters: Vec<char> = line.chars().collect();
+    if characters.len() <= EXCERPT_CHARS_MAX {
+        return line;
+    }
+    // A usage error is followed by help text, whereas a traceback ends with the cause.
+    let half = EXCERPT_CHARS_MAX / 2 - 2;
+    format!(
+        "{}... {}",
+        String::from_iter(&characters[..half]),
+        String::from_iter(&characters[characters.len() - half..])
+    )
 }
 
 #[cfg(test)]
@@ -265,6 +290,19 @@ mod tests {
     }
 
     #[test]
+    fn a_password_is_masked_without_the_rest_of_its_value() {
+        let password = "Zq8vT2mBx4Kd77Lm".repeat(8);
+        for value in [format!(r#"{{"username":"app_1","password":"{password}"}}"#), format!("pg://app_1:{password}@db")]
+        {
+            let mut mask = mask(&[value.as_bytes()]);
+            for _ in ["current", "former"] {
+                assert_eq!(mask.hide(format!("app_1 {password}").as_bytes()).expose(), "app_1 •••••".as_bytes());
+                mask.set_masked_values(BTreeMap::new());
+            }
+        }
+    }
+
+    #[test]
     fn short_values_are_not_masked() {
         assert_eq!(hidden(&[b"true"], b"it is true"), "it is true");
         assert_eq!(hidden(&[b"truly"], b"it is truly"), "it is •••••");
@@ -312,6 +350,7 @@ mod tests {
     #[test]
     fn text_is_shortened_to_one_line() {
         assert_eq!(one_line(b"first\n\n  second\x1b[31m\n"), "first second [31m");
-        assert_eq!(one_line(&vec![b'x'; 1000]).len(), EXCERPT_CHARS_MAX);
+        let long = one_line(format!("first\n{}\nlast", "x".repeat(1000)).as_bytes());
+        assert!(long.starts_with("first") && long.ends_with("last") && long.len() == EXCERPT_CHARS_MAX, "{long}");
     }
 }

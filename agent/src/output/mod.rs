@@ -24,7 +24,7 @@ use wardroom_ca::{Clock, SystemClock};
 use wardroom_keys::SecretBytes;
 
 pub(crate) use fingerprints::SavedFingerprints;
-pub use lines::read_tail;
+pub use lines::read_ends;
 pub(crate) use lines::{Lines, OutputReaders, drain};
 pub(crate) use ring::Chunk;
 pub use ring::{Line, Stream};
@@ -39,12 +39,12 @@ const ENDED_SERVICE_BYTES_MAX: usize = 1024 * 1024;
 const ENDED_BYTES_MAX: usize = 16 * 1024 * 1024;
 const ENDED_TASKS_MAX: usize = 1000;
 
-/// Returns the end of a program's output as one line, with the `values` masked.
+/// Returns the ends of a program's output as one line, with the `values` masked.
 pub fn excerpt(output: &[u8], values: impl Iterator<Item = SecretBytes>) -> String {
     masked_excerpt(output, values.map(|bytes| Arc::new(Value { bytes, ..Value::default() })))
 }
 
-/// Returns the end of a program's `output` as one line, with the secret `values` masked.
+/// Returns the ends of a program's `output` as one line, with the secret `values` masked.
 pub(crate) fn masked_excerpt(output: &[u8], values: impl Iterator<Item = Arc<Value>>) -> String {
     let values_by_id = values.enumerate().map(|(index, value)| (VersionId::new(index.to_string()), value));
     let log = Log::default();
@@ -141,7 +141,7 @@ impl Log {
         consumed
     }
 
-    /// Masks the secrets in the output of a health check or reload hook, and returns the end of that output as a single
+    /// Masks the secrets in the output of a health check or reload hook, and returns its ends as a single
     /// line for an error message. Nothing is added to the log.
     pub(crate) fn excerpt(&self, output: &[u8]) -> String {
         let mut excerpt = String::new();

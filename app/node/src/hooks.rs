@@ -24,7 +24,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::Child;
 use tokio::task::JoinHandle;
 use wardroom_agent::executor::{ProcessGroup, host_command};
-use wardroom_agent::output::{excerpt, read_tail};
+use wardroom_agent::output::{excerpt, read_ends};
 use wardroom_keys::SecretBytes;
 use wardroom_manager::{
     AccountStep, AlertError, AlertRequest, HookFailure, Hooks, Inspection, JobIssuer, OldValue, SourceOperation,
@@ -388,7 +388,7 @@ impl Drop for HookProcess {
 
 impl HookProcess {
     fn new(mut child: Child) -> Self {
-        let stderr_reader = tokio::spawn(read_tail(child.stderr.take()));
+        let stderr_reader = tokio::spawn(read_ends(child.stderr.take()));
         Self { group: ProcessGroup::led_by(&child), child, value: Zeroizing::default(), stderr_reader }
     }
 

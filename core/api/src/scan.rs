@@ -76,6 +76,8 @@ pub struct Piece {
     pub text: Zeroizing<Vec<u8>>,
     /// The most distinctive bytes of `text`. Clients get a short hash of these bytes, and search for that.
     pub window: [u8; WINDOW],
+    /// The secret text in its full length.
+    pub whole: Zeroizing<Vec<u8>>,
 }
 
 /// Computes the short hash (mark) by which clients search for a secret: the highest `bits` bits of a hash of `window`,
@@ -104,6 +106,16 @@ pub fn extract_pieces(value: &[u8]) -> Vec<Piece> {
                 collect_if_secret(line, &mut pieces);
             }
         }
+    }
+    pieces
+}
+
+/// What a search for leaks looks for: the value's pieces, which also find the whole value. If we recognize none, the
+/// value itself is the piece, unless it is a certificate or a public key.
+pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
+    let mut pieces = extract_pieces(value);
+    if pieces.is_empty() && !String::from_utf8_lossy(value).contains("-----BEGIN ") {
+        collect_if_secret(value, &mut pieces);
     }
     pieces
 }
@@ -301,7 +313,7 @@ fn collect_from_setting(name: &str, value: &str, pieces: &mut Vec<Piece>) {
     }
 }
 
-/// Adds the password of a URL to `pieces`. If the URL has none, adds the secrets in its path and its query.
+/// Adds the secrets in a URL's user name, password, path and query to `pieces`.
 ///
 /// `in_public_setting` says whether the URL is the value of a setting that is usually not secret, such as `host`. If
 /// so, only the password and `name=value` parts are examined.
@@ -310,34 +322,40 @@ fn collect_from_url(scheme: &str, after_scheme: &str, in_public_setting: bool, p
     let path_start = after_scheme.find(['/', '?', '#']).unwrap_or(after_scheme.len());
     let (authority, path) = after_scheme.split_at(path_start);
 
-    if let Some(password) = password_in_authority(authority, is_http) {
-        // The password may leak as it is written in the URL, or without its percent-encoding.
-        let decoded = Zeroizing::new(percent_decode_str(password).collect::<Vec<u8>>());
-        collect_if_secret(password.as_bytes(), pieces);
-        if *decoded != password.as_bytes() {
+    let credentials = authority.rsplit_once('@').map_or("", |(credentials, _host)| credentials);
+    let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
+    let is_user_secret = looks_random(user) || (is_http && password.is_empty());
+    let has_secret = !password.is_empty() || (is_user_secret && !user.is_empty());
+    for secret in [if is_user_secret { user } else { "" }, password] {
+        // It may leak as it is written in the URL, or without its percent-encoding.
+        let decoded = Zeroizing::new(percent_decode_str(secret).collect::<Vec<u8>>());
+        collect_if_secret(secret.as_bytes(), pieces);
+        if *decoded != secret.as_bytes() {
             collect_if_secret(&decoded, pieces);
         }
-        return;
     }
 
     for segment in path.split(['/', '?', '&', '#']) {
-        if let Some((name, value)) = parse_setting(segment) {
+        let setting = parse_setting(segment);
+        // The credentials are the secret of a URL that has them, and its other parts are mostly options.
+        let is_candidate = !has_secret || looks_random(setting.map_or(segment, |(_, value)| value));
+        // A path segment with digits may be the token of a webhook.
+        let may_be_token = looks_random(segment) || (is_http && segment.contains(|digit: char| digit.is_ascii_digit()));
+        if let Some((name, value)) = setting.filter(|_| is_candidate) {
             collect_from_setting(name, value, pieces);
-        } else if is_http && !in_public_setting && segment.contains(|character: char| character.is_ascii_digit()) {
-            // A path segment with digits may be the token of a webhook.
+        } else if is_candidate && may_be_token && !in_public_setting {
             collect_if_secret(segment.as_bytes(), pieces);
         }
     }
 }
 
-/// Returns the password in `USER:PASSWORD@HOST`. For an HTTP URL, also returns the token in `TOKEN@HOST`.
-fn password_in_authority(authority: &str, is_http: bool) -> Option<&str> {
-    let (credentials, _host) = authority.rsplit_once('@')?;
-    match credentials.split_once(':') {
-        Some((_user, password)) => Some(password),
-        None if is_http => Some(credentials),
-        None => None,
-    }
+/// Whether the text is long, and often changes between digits, upper and lower case. A name such as `shop_backend_1`
+/// does not.
+fn looks_random(text: &str) -> bool {
+    let kinds = text.bytes().filter(u8::is_ascii_alphanumeric);
+    let kinds = kinds.map(|byte| (byte.is_ascii_digit(), byte.is_ascii_uppercase()));
+    let changes = kinds.clone().zip(kinds.skip(1)).filter(|(kind, next)| kind != next).count();
+    text.len() >= SECRET_LETTERS_MIN && changes >= 6
 }
 
 /// Adds `text` to the strings to search for, unless it does not look like a password or key.
@@ -369,7 +387,8 @@ fn to_searchable_piece(text: &[u8]) -> Option<Piece> {
     // for the piece in that excerpt. Keep only half as much on each side, so that the whole piece lies inside it.
     let start = window_start.saturating_sub(CONTEXT_BYTES / 2);
     let end = (window_start + WINDOW + CONTEXT_BYTES / 2).min(text.len());
-    Some(Piece { text: Zeroizing::new(text[start..end].to_vec()), window: window.try_into().ok()? })
+    let copy = |bytes: &[u8]| Zeroizing::new(bytes.to_vec());
+    Some(Piece { text: copy(&text[start..end]), window: window.try_into().ok()?, whole: copy(text) })
 }
 
 /// Returns whether the text is a short lower-case word or phrase, or an absolute path that consists of such words.
@@ -418,6 +437,9 @@ mod tests {
             ("db_password_user=Zq8vT2mB\nK3S_TOKEN_SERVER=Pk38dVn5\n", &["Zq8vT2mB", "Pk38dVn5"]),
             ("https://hooks.example.org/services/T0/Zq8vT2mB", &["Zq8vT2mB"]),
             ("https://ghp_Zq8vT2mB@git.example.org/x.git", &["ghp_Zq8vT2mB"]),
+            ("https://Yq8vT2mBx4Kd77LmPq91:x-oauth-basic@git.example/r.git", &["Yq8vT2mBx4Kd77LmPq91"]),
+            ("nats://Yq8vT2mBx4Kd77LmPq91@mq-1.internal", &["Yq8vT2mBx4Kd77LmPq91"]),
+            ("amqp://shop_backend_1:Zq8vT2mB@mq/?app=Shop2024&key=Yq8vT2mBx4Kd77Lm", &["Zq8vT2mB", "Yq8vT2mBx4Kd77Lm"]),
         ] {
             assert_eq!(texts(value), expected, "{value}");
         }
@@ -441,6 +463,13 @@ mod tests {
         }
         assert_eq!(texts("DB_HOST=db-1.internal\nsecret_name=app-2024\nserver=https://db/k8s/c-m7x2p9q4"), [""; 0]);
         assert_eq!(texts("db-1.internal"), ["db-1.internal"]);
+    }
+
+    #[test]
+    fn a_value_without_a_known_password_is_searched_for_as_a_whole() {
+        let url = b"https://Zq8vT2mB:X@api.example";
+        assert_eq!(*pieces_to_search(url)[0].whole, url);
+        assert!(pieces_to_search(b"-----BEGIN CERTIFICATE-----\nMIIBszCCAVmgAwIBAgIU\n").is_empty());
     }
 
     #[test]

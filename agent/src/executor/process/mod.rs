@@ -28,7 +28,7 @@ use super::shim::Request;
 use super::user::{self, ProcessUser, UserError};
 use super::{Executor, ExecutorError, Job, Running};
 use crate::files::FileAccess;
-use crate::output::read_tail;
+use crate::output::read_ends;
 use crate::sandbox::HiddenDirectoryHint;
 
 /// How long it may take until a task's command runs. This includes the shim, the helper that first mounts the secrets
@@ -186,7 +186,7 @@ impl HealthCheck {
         let mut process = self.processes.spawn(&self.launch).await?;
         let (stdout, stderr) = process.take_streams();
         // Read all output, because a full pipe would block the check.
-        let (exit, stdout, stderr) = tokio::join!(process.wait(), read_tail(stdout), read_tail(stderr));
+        let (exit, stdout, stderr) = tokio::join!(process.wait(), read_ends(stdout), read_ends(stderr));
         if exit.code == 0 {
             return Ok(());
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use aho_corasick::AhoCorasick;
-use wardroom_api::scan::{PASSAGE_BYTES_MAX, PASSAGES_MAX, Piece, WINDOW, extract_pieces, mark};
+use wardroom_api::scan::{PASSAGE_BYTES_MAX, PASSAGES_MAX, Piece, WINDOW, mark, pieces_to_search};
 use wardroom_api::v1;
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
@@ -108,7 +108,7 @@ fn searched_values(call: &Call) -> Result<(Vec<SearchedValue>, Vec<String>), Fai
     for (secret_name, stored) in stored_versions {
         let value = stored.decrypt(call)?;
         values.push(SearchedValue {
-            pieces: extract_pieces(value.expose()),
+            pieces: pieces_to_search(value.expose()),
             secret: secret_name,
             version: stored.version.number,
             state: stored.version.state.to_proto(),
