@@ -307,3 +307,28 @@ fn a_disconnected_standby_keeps_a_leak_open() {
     site.demo.line("secret write-off db --reason ended --yes").ok();
     site.demo.line("secret rm db").ok();
 }
+
+#[test]
+fn slips_with_a_database_source_are_named() {
+    let Some(Site { demo, server }) = Site::or_skip("slips with a source", " --expire-accounts") else { return };
+    let add = |name: &str| {
+        let (address, file) = (server.address(), server.password_file());
+        demo.line(&format!(
+            "source add {name} postgres --endpoint {address} --user keeper --password-file {}",
+            file.display()
+        ))
+    };
+    add("--replace pg").refused(0, &["loses its --expire-accounts"]);
+    add("blog").ok();
+    let create = |role: &str| demo.line(&format!("secret create {role} --from blog:{role} --max-age 30d"));
+    create("app").refused(7, &["secret db already uses the accounts", "separate role"]);
+
+    server.sql("CREATE ROLE root SUPERUSER; CREATE ROLE shop ADMIN keeper; CREATE ROLE shop_2");
+    demo.line("source test blog:root").refused(7, &["root is a superuser"]);
+    create("shop").refused(0, &["the next rotation would fail", "shop_2 already exists"]);
+    demo.line("source test pg:app").refused(0, &["SET ROLE NONE"]);
+
+    std::fs::write(server.sql("SHOW hba_file"), "host all admin all trust\nhost all keeper,app all md5").unwrap();
+    server.sql("SELECT pg_reload_conf()");
+    until("the accounts are rejected", || demo.line("source test pg:app").err.contains("line for +app").then_some(()));
+}

@@ -91,6 +91,19 @@ pub fn has_credentials(address: &str) -> bool {
 pub struct Definition {
     pub kind: Kind,
     with: BTreeMap<Key, Zeroizing<String>>,
+    /// `None` in the sources of earlier releases, which get `require`. It is not a [`Key`], so that older managers can
+    /// still read the definition.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub client_sslmode: Option<SslMode>,
+}
+
+/// The `sslmode` in the credentials that a PostgreSQL source issues. It overrides a program's `PGSSLMODE`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum SslMode {
+    VerifyFull,
+    Require,
+    Omit,
 }
 
 /// Whose cloud role a source uses instead of stored credentials, as chosen with `--role`.
@@ -119,7 +132,7 @@ impl From<DefinitionError> for SourceError {
 
 impl Definition {
     pub fn new(kind: Kind) -> Self {
-        Self { kind, with: BTreeMap::new() }
+        Self { kind, with: BTreeMap::new(), client_sslmode: None }
     }
 
     pub fn set(&mut self, key: Key, value: Zeroizing<String>) {
@@ -154,6 +167,11 @@ impl Definition {
         let Some(endpoint) = self.get(Key::Endpoint) else { return false };
         let Ok(uri) = endpoint.parse::<Uri>() else { return false };
         uri.scheme_str() == Some("http") && !uri.host().is_some_and(is_local)
+    }
+
+    /// Whether programs need the database's CA to use the credentials.
+    pub fn issues_verify_full(&self) -> bool {
+        self.client_sslmode == Some(SslMode::VerifyFull) && crate::database::requires_tls(self)
     }
 
     /// The public certificate of a CA for services, in PEM. Returns `None` for other kinds of sources.

@@ -31,7 +31,7 @@ use wardroom_keys::{SecretBytes, normalize_to_utf8};
 
 pub use database::inspection::Inspection;
 pub use database::{account_in, account_names, disable_sql, end_sessions_sql, server_in};
-pub use definition::{Definition, DefinitionError, Key, Kind, has_credentials};
+pub use definition::{Definition, DefinitionError, Key, Kind, SslMode, has_credentials};
 pub use error::SourceError;
 use http_client::HttpClient;
 pub use request::{NewValue, NewValueRequest};

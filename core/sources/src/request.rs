@@ -43,16 +43,17 @@ pub(crate) fn split_field(path: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Makes external text safe for a message: escapes everything but printable ASCII, and keeps at most 200 characters.
+/// Makes external text safe for a message: escapes everything but letters and printable ASCII, and keeps at most 200 bytes.
 pub(crate) fn sanitize(text: &str) -> String {
     let mut line = String::new();
     for character in text.chars().take(200) {
         match character {
-            '"' | '\'' => line.push(character),
+            _ if matches!(character, '"' | '\'') || character.is_alphabetic() => line.push(character),
             _ => line.extend(character.escape_default()),
         }
     }
-    // The escaped text is pure ASCII, so truncating it cannot split a character.
-    line.truncate(200);
+    while line.len() > 200 {
+        line.pop();
+    }
     line
 }

@@ -8,6 +8,8 @@ use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Use, is
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{Schedule, Secret};
 use wardroom_state::refusal::Refusal;
+use wardroom_state::validate::SOURCE_PREFIX;
+use wardroom_view::sources::ADDRESS_LABEL;
 
 use crate::context::Context;
 use crate::hooks::{SourceOperation, SourceReply};
@@ -233,10 +235,23 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
 /// same role would replace or disable each other's accounts.
 fn check_role_is_free(state: &State, from: &str, except: Option<&SecretId>) -> Result<(), Failure> {
     let role = from.split('#').next().unwrap_or_default();
+    // A role belongs to the server, so the sources for two of its databases share it.
+    let role_on_server = |path: &str| {
+        let (source, role) = path.split_once(':')?;
+        let address = state.find_secret(&format!("{SOURCE_PREFIX}{source}")).ok()?.labels.get(ADDRESS_LABEL)?;
+        Some((address, role.split('#').next()?.to_owned()))
+    };
+    let wanted = role_on_server(from);
     for secret in state.scheduled_secrets().filter(|secret| Some(&secret.id) != except) {
         if issuing_source_path(secret).is_some_and(|path| is_same_role(path, from)) {
             return Err(Failure::precondition(format!(
                 "secret {} already holds the credentials from {role}; grant that secret instead",
+                secret.name
+            )));
+        }
+        if wanted.is_some() && issuing_source_path(secret).and_then(role_on_server) == wanted {
+            return Err(Failure::precondition(format!(
+                "secret {} already uses the accounts of that role on this server; use a separate role for this secret",
                 secret.name
             )));
         }

@@ -6,11 +6,14 @@ use wardroom_keys::SecretBytes;
 use super::Engine;
 use super::server::{Server, Tls};
 use crate::http_client::percent_encode;
-use crate::{Definition, Key, SourceError, sanitize, split_field};
+use crate::{Definition, Key, SourceError, SslMode, sanitize, split_field};
 
 /// The maximum length of a database role's name. wardroom names its accounts `ROLE_1` and `ROLE_2`, and those names
 /// must fit the servers' limits: 63 characters in PostgreSQL, and 80 in MariaDB.
 const ROLE_LENGTH_MAX: usize = 60;
+/// MariaDB's drivers share no option for TLS. The first turns it on in mysql2, and the second in `SQLAlchemy`, which
+/// rejects options that it does not know. A program's own TLS settings override both.
+const MARIADB_URL_TLS: &str = "?ssl=%7B%22rejectUnauthorized%22%3Afalse%7D&ssl_check_hostname=true";
 
 /// The parsed path of a database secret, which has the form `ROLE` or `ROLE#FORMAT`.
 pub(super) struct RolePath<'a> {
@@ -58,7 +61,7 @@ impl<'a> RolePath<'a> {
         let engine = Engine::for_source(definition)?;
         let (role, format_name) = split_field(path);
         if !is_valid_role_name(role) {
-            let hint = format!("use at most {ROLE_LENGTH_MAX} letters, digits, - and _");
+            let hint = format!("use at most {ROLE_LENGTH_MAX} ASCII letters, digits, - and _");
             return Err(format!("{} is not a valid role; {hint}", sanitize(role)).into());
         }
         let role_path = Self { engine, role, format: Format::parse(format_name, engine)? };
@@ -80,36 +83,41 @@ impl<'a> RolePath<'a> {
 
     /// Builds the secret's value for an account and its password.
     ///
-    /// If wardroom's own connection to the database requires TLS, the value tells programs to require TLS too. It does
-    /// not tell them to verify the server's certificate, because that would need a CA file on each program's machine.
+    /// If wardroom's own connection to the database requires TLS, the value tells programs to require TLS too.
     pub(super) fn format_credentials(&self, server: &Server<'_>, account: &str, password: &str) -> SecretBytes {
-        let Server { host, port, database, tls } = server;
+        let Server { host: url_host, port, database, tls, client_sslmode } = server;
+        // Only a URL has brackets around an IPv6 address.
+        let host = url_host.trim_matches(['[', ']']);
         let requires_tls = *tls == Tls::Always;
+        let sslmode = match client_sslmode {
+            Some(SslMode::VerifyFull) if requires_tls => Some("verify-full"),
+            Some(SslMode::Require) | None if requires_tls => Some("require"),
+            _ => None,
+        };
         let text = match (self.format, self.engine) {
             (Format::Json, engine) => {
                 let mut fields = serde_json::json!({
                     "host": host, "port": port, "dbname": database, "username": account, "password": password,
                 });
-                if requires_tls {
-                    match engine {
-                        Engine::Postgres => fields["sslmode"] = "require".into(),
-                        Engine::Mariadb => fields["ssl"] = true.into(),
-                    }
+                match (engine, sslmode) {
+                    (Engine::Postgres, Some(mode)) => fields["sslmode"] = mode.into(),
+                    (Engine::Mariadb, _) if requires_tls => fields["ssl"] = true.into(),
+                    _ => {}
                 }
                 fields.to_string()
             }
             (Format::Url, Engine::Postgres) => {
-                let tls_option = if requires_tls { "?sslmode=require" } else { "" };
+                let tls_option = sslmode.map(|mode| format!("?sslmode={mode}")).unwrap_or_default();
                 let database = percent_encode(database);
-                format!("postgresql://{account}:{password}@{host}:{port}/{database}{tls_option}")
+                format!("postgresql://{account}:{password}@{url_host}:{port}/{database}{tls_option}")
             }
             (Format::Url, Engine::Mariadb) => {
-                let tls_option = if requires_tls { "?ssl-mode=REQUIRED" } else { "" };
+                let tls_option = if requires_tls { MARIADB_URL_TLS } else { "" };
                 let database = percent_encode(database);
-                format!("mysql://{account}:{password}@{host}:{port}/{database}{tls_option}")
+                format!("mysql://{account}:{password}@{url_host}:{port}/{database}{tls_option}")
             }
             (Format::ServiceFile, _) => {
-                let tls_option = if requires_tls { "sslmode=require\n" } else { "" };
+                let tls_option = sslmode.map(|mode| format!("sslmode={mode}\n")).unwrap_or_default();
                 format!(
                     "[{}]\nhost={host}\nport={port}\ndbname={database}\nuser={account}\npassword={password}\n{}",
                     self.role, tls_option
@@ -160,7 +168,8 @@ pub fn server_in(value: &SecretBytes) -> Option<String> {
         b'[' => (text_between(text, "\nhost=", '\n')?, text_between(text, "\nport=", '\n')?),
         _ => text.rsplit_once('@')?.1.split('/').next()?.rsplit_once(':')?,
     };
-    Some(format!("{host}:{}", port.parse::<u16>().ok()?))
+    let (host, port) = (host.trim_matches(['[', ']']), port.parse::<u16>().ok()?);
+    Some(if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") })
 }
 
 /// Returns the text after the first `start`, up to the next `end` or to the end of the text.
@@ -180,11 +189,11 @@ mod tests {
             (Engine::Postgres, Format::Url, "/shop?sslmode=require"),
             (Engine::Postgres, Format::ServiceFile, "\nsslmode=require\n"),
             (Engine::Mariadb, Format::Json, "\"ssl\":true"),
-            (Engine::Mariadb, Format::Url, "/shop?ssl-mode=REQUIRED"),
+            (Engine::Mariadb, Format::Url, MARIADB_URL_TLS),
             (Engine::Mariadb, Format::OptionFile, "\nloose-ssl=1\n"),
         ] {
             for tls in [Tls::Never, Tls::IfPossible, Tls::Always] {
-                let server = Server { host: "app_1", port: 5432, database: "shop", tls };
+                let server = Server { host: "app_1", port: 5432, database: "shop", tls, client_sslmode: None };
                 let value = RolePath { engine, role: "app", format }.format_credentials(&server, "app_2", "Aa1-00");
                 assert_eq!(parse_credentials(&value), Some(("app_2", "Aa1-00")));
                 assert_eq!(server_in(&value).as_deref(), Some("app_1:5432"));
@@ -196,8 +205,25 @@ mod tests {
     }
 
     #[test]
+    fn the_source_chooses_the_sslmode_and_only_a_url_has_brackets() {
+        for format in [Format::Json, Format::Url, Format::ServiceFile] {
+            for (mode, expected) in [(SslMode::VerifyFull, 1), (SslMode::Omit, 0)] {
+                let client_sslmode = Some(mode);
+                let server = Server { host: "[::1]", port: 5432, database: "shop", tls: Tls::Always, client_sslmode };
+                let role_path = RolePath { engine: Engine::Postgres, role: "app", format };
+                let value = role_path.format_credentials(&server, "app_1", "x");
+                assert_eq!(server_in(&value).as_deref(), Some("[::1]:5432"));
+                let text = String::from_utf8_lossy(value.expose());
+                assert_eq!(["sslmode", "verify-full"].map(|word| text.matches(word).count()), [expected; 2], "{text}");
+                assert_eq!(text.contains("[::1]"), format == Format::Url, "{text}");
+            }
+        }
+    }
+
+    #[test]
     fn a_url_escapes_the_name_of_the_database() {
-        let server = Server { host: "db", port: 5432, database: "my_shop/a b?#%", tls: Tls::Never };
+        let server =
+            Server { host: "db", port: 5432, database: "my_shop/a b?#%", tls: Tls::Never, client_sslmode: None };
         for engine in [Engine::Postgres, Engine::Mariadb] {
             let value = RolePath { engine, role: "app", format: Format::Url }.format_credentials(&server, "app_1", "x");
             let text = String::from_utf8_lossy(value.expose());

@@ -25,7 +25,7 @@ use zeroize::Zeroizing;
 
 use crate::{Definition, Key, Kind, NewValue, NewValueRequest, SourceError, SourceRequest, sanitize};
 use credentials::RolePath;
-use server::Server;
+use server::{Server, Tls};
 
 pub use self::credentials::server_in;
 
@@ -141,6 +141,10 @@ pub fn end_sessions_sql(definition: &Definition, account: &str) -> String {
     }
 }
 
+pub(crate) fn requires_tls(definition: &Definition) -> bool {
+    Server::of(definition).is_ok_and(|server| server.tls == Tls::Always)
+}
+
 /// Checks that credentials could be created for the role in `path`, without changing anything, and returns warnings. If
 /// `path` is empty, checks only the source itself.
 pub(crate) async fn check(request: &SourceRequest<'_>, path: &str) -> Result<Vec<String>, SourceError> {
@@ -212,8 +216,8 @@ async fn choose_initial_account<'a>(
     role_path: &RolePath<'_>,
     [first, second]: &'a [Account; 2],
 ) -> Result<&'a Account, SourceError> {
-    check_is_unused(request.definition, first)?;
-    check_is_unused(request.definition, second)?;
+    check_is_unused(first)?;
+    check_is_unused(second)?;
     let needs_second = role_path.engine == Engine::Mariadb
         && mariadb::has_dependent_triggers_or_routines(request, role_path.role, second).await?;
     Ok(if needs_second { second } else { first })
@@ -260,15 +264,14 @@ fn generate_password(random_bytes: &[u8]) -> Zeroizing<String> {
 ///
 /// Another secret, perhaps in another cluster, may be using it then. If two secrets shared a role, the rotations of one
 /// would break the credentials of the other.
-fn check_is_unused(definition: &Definition, account: &Account) -> Result<(), SourceError> {
+fn check_is_unused(account: &Account) -> Result<(), SourceError> {
     if account.owner != Owner::Wardroom || !account.is_enabled {
         return Ok(());
     }
     Err(format!(
-        "{} can already log in, and programs may use it; use a separate role for this secret, or disable that account \
-         with {}",
-        account.name,
-        disable_sql(definition, &account.name)
+        "{} can already log in, so it belongs to a secret of another source or cluster; use a separate role for this \
+         secret",
+        account.name
     )
     .into())
 }

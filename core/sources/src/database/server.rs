@@ -3,7 +3,7 @@
 use std::io::ErrorKind;
 
 use crate::http_client::{is_local, with_timeout};
-use crate::{Key, Kind, SourceError, SourceRequest};
+use crate::{Definition, Key, Kind, SourceError, SourceRequest, SslMode};
 
 /// The kind of the error with which a login without a password ends if the server asks for one.
 pub(super) const PASSWORD_REQUIRED: ErrorKind = ErrorKind::InvalidInput;
@@ -13,6 +13,7 @@ pub(super) struct Server<'a> {
     pub(super) port: u16,
     pub(super) database: &'a str,
     pub(super) tls: Tls,
+    pub(super) client_sslmode: Option<SslMode>,
 }
 
 /// Whether connections to a database use TLS.
@@ -27,7 +28,10 @@ pub(super) enum Tls {
 
 impl<'a> Server<'a> {
     pub(super) fn for_source(request: &SourceRequest<'a>) -> Result<Self, SourceError> {
-        let definition = request.definition;
+        Self::of(request.definition)
+    }
+
+    pub(super) fn of(definition: &'a Definition) -> Result<Self, SourceError> {
         // A MariaDB session needs no database, whereas a PostgreSQL session always connects to one.
         let (default_port, default_database) = match definition.kind {
             Kind::Mariadb => (3306, ""),
@@ -45,7 +49,7 @@ impl<'a> Server<'a> {
         } else {
             Tls::Always
         };
-        Ok(Self { host, port, database, tls })
+        Ok(Self { host, port, database, tls, client_sslmode: definition.client_sslmode })
     }
 
     /// Logs in with a timeout, using TLS or not as `self.tls` says.
@@ -107,7 +111,7 @@ mod tests {
     use zeroize::Zeroizing;
 
     use super::*;
-    use crate::{Definition, Sources};
+    use crate::Sources;
 
     #[tokio::test]
     async fn only_an_address_of_this_machine_without_a_ca_may_lack_tls() {

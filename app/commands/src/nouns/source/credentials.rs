@@ -10,6 +10,7 @@ use wardroom_sources::{Definition, Key, Kind};
 use zeroize::Zeroizing;
 
 use super::client_files::{aws_file_value, mariadb_option, pgpass_password};
+use crate::connection::endpoint::environment_text;
 use crate::input::Input;
 use crate::input::text_file;
 use crate::nouns::source::SourceAdd;
@@ -26,7 +27,7 @@ pub fn definition(add: &SourceAdd, input: &Input) -> Result<Definition, Report> 
 
 /// Returns the value of the first of these environment variables that is set and not empty.
 fn first_variable(names: &[&str]) -> Option<Text> {
-    let mut values = names.iter().filter_map(|name| std::env::var(name).ok());
+    let mut values = names.iter().filter_map(|name| environment_text(name));
     values.find(|value| !value.is_empty()).map(Zeroizing::new)
 }
 

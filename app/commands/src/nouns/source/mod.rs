@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use wardroom_api::v1::PlanAction;
 use wardroom_api::{SOURCE, v1};
 use wardroom_report::{Exit, Report, sanitize};
-use wardroom_sources::{Definition, Key, Kind};
+use wardroom_sources::{Definition, Key, Kind, SslMode};
 use wardroom_view::copies;
 use wardroom_view::sources::{self, ADDRESS_LABEL, KIND_LABEL};
 
@@ -106,6 +106,12 @@ const KINDS: &[Choice<Kind>] = &[
     Choice { word: "certificate", help: "CA that issues certificates for services", value: Kind::Certificate },
 ];
 
+const SSLMODES: &[Choice<SslMode>] = &[
+    Choice { word: "verify-full", help: "Programs verify the server, and need its CA", value: SslMode::VerifyFull },
+    Choice { word: "require", help: "Programs use TLS, but ignore their PGSSLMODE", value: SslMode::Require },
+    Choice { word: "omit", help: "Programs use their own settings, or maybe no TLS", value: SslMode::Omit },
+];
+
 #[derive(Debug, Args)]
 pub struct SourceAdd {
     /// Name of the source, as used in --from NAME:PATH
@@ -172,6 +178,9 @@ pub struct SourceAdd {
     /// Databases: connect without TLS; use only on private networks
     #[arg(long, conflicts_with = "ca_file")]
     pub no_tls: bool,
+    /// PostgreSQL: set the sslmode in the credentials (default verify-full; --replace keeps it)
+    #[arg(long, value_name = "MODE", value_parser = choice(SSLMODES), conflicts_with = "no_tls")]
+    pub client_sslmode: Option<SslMode>,
     /// Databases: make the database refuse a password after twice the secret's --max-age
     #[arg(long)]
     pub expire_accounts: bool,
@@ -185,10 +194,27 @@ pub struct SourceAdd {
 
 /// For a source that is a certificate authority, the label in which its own certificate is stored.
 const CERTIFICATE_LABEL: &str = "certificate";
+const SSLMODE_LABEL: &str = "client-sslmode";
+
+/// The settings that `--replace` can drop without failing its test, and their options.
+const OPTIONAL_SETTINGS: [(&str, &str); 7] = [
+    ("roots", "--ca-file"),
+    ("namespace", "--namespace"),
+    ("kv-version", "--kv"),
+    ("role-endpoint", "--role-endpoint"),
+    ("database", "--database"),
+    ("plain", "--no-tls"),
+    ("expire-accounts", "--expire-accounts"),
+];
 
 pub async fn test(references: &[String], session: &mut Session) -> Result<(), Report> {
     batch::for_each(references, session, async |session, from| {
         let answer = test_on_manager(test_request(from), session).await?;
+        if let Some((name, _)) = from.split_once(':')
+            && find_source(name, session).await.is_ok_and(|source| label(&source, KIND_LABEL) == "postgres")
+        {
+            session.output.note("to see or cancel its own queries with SQL, a program must first run SET ROLE NONE");
+        }
         session.output.line_or_json(&test_result_text(from, &answer), &json!({ "from": from, "size": answer.size }))
     })
     .await
@@ -246,8 +272,13 @@ async fn removal_plan(source: &v1::Secret, session: &Session) -> Result<Plan, Re
 ///
 /// Making a plan must not send the credentials anywhere. So the managers only check the user's permissions and the
 /// source's name here.
-async fn approve_addition(name: &str, existing: Option<&v1::Secret>, session: &Session) -> Result<bool, Report> {
-    let (calls, plan) = if let Some(existing) = existing {
+async fn approve_addition(
+    name: &str,
+    existing: Option<&v1::Secret>,
+    definition: Option<&Definition>,
+    session: &Session,
+) -> Result<bool, Report> {
+    let (calls, mut plan) = if let Some(existing) = existing {
         let plan = Plan::new(format!("New credentials for source {name}"), "test and save them", name);
         let detail = "the new credentials are saved only if they work; its secrets are kept";
         let request = v1::UpdateSecretRequest { reference: existing.id.clone(), ..Default::default() };
@@ -258,7 +289,25 @@ async fn approve_addition(name: &str, existing: Option<&v1::Secret>, session: &S
         let request = v1::CreateSecretRequest { name: format!("{SOURCE}{name}"), ..Default::default() };
         (Calls::creating(&request), plan.with_step(PlanAction::Create, name, detail))
     };
-    session.approve(Ask::Never, calls.partial(), async { Ok(plan) }).await
+    let warning = existing.zip(definition).and_then(|(existing, definition)| replacement_warning(existing, definition));
+    let ask = Ask::on_terminal_if(warning.is_some());
+    match warning {
+        Some(warning) if session.needs_plan(ask)? => plan.warn(warning),
+        Some(warning) => session.output.warn(&warning),
+        None => {}
+    }
+    session.approve(ask, calls.partial(), async { Ok(plan) }).await
+}
+
+/// Warns if `--replace` changes more than the credentials.
+fn replacement_warning(existing: &v1::Secret, definition: &Definition) -> Option<String> {
+    let labels = source_labels(definition);
+    let (old, new) = (label(existing, ADDRESS_LABEL), labels.get(ADDRESS_LABEL).map_or("", String::as_str));
+    if existing.labels.contains_key(CERTIFICATE_LABEL) {
+        Some("the old CA's private key is destroyed; clients must trust the new CA before the next rotation".to_owned())
+    } else {
+        (old != new).then(|| format!("the source's secrets get their next values from {new} instead of {old}"))
+    }
 }
 
 /// `source add`: collects the source's address and credentials, has a manager test them, and stores them. With
@@ -275,11 +324,17 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
     // A command that only shows its plan does not prompt for credentials.
     let files = [&add.ca_file, &add.token_file, &add.secret_id_file, &add.cert_file, &add.key_file, &add.password_file];
     if files.iter().any(|file| file.as_ref().is_some_and(|file| session.is_typed_later(file))) {
-        approve_addition(name, existing.as_ref(), session).await?;
+        approve_addition(name, existing.as_ref(), None, session).await?;
         return Ok(());
     }
-    let definition = credentials::definition(add, &session.input)?;
-    if !approve_addition(name, existing.as_ref(), session).await? {
+    let mut definition = credentials::definition(add, &session.input)?;
+    if add.kind == Kind::Postgres {
+        // A stricter mode would lock out the programs of an existing source at their next rotation.
+        let default = existing.as_ref().map_or("verify-full", |source| label(source, SSLMODE_LABEL));
+        let default = SSLMODES.iter().find(|mode| mode.word == default).map(|mode| mode.value);
+        definition.client_sslmode = add.client_sslmode.or(default);
+    }
+    if !approve_addition(name, existing.as_ref(), Some(&definition), session).await? {
         return Ok(());
     }
 
@@ -287,6 +342,18 @@ pub async fn add(add: &SourceAdd, session: &mut Session) -> Result<(), Report> {
     match existing {
         Some(existing) => replace_source(name, existing, &definition, session).await,
         None => create_source(name, &definition, session).await,
+    }
+}
+
+/// Warns of what would keep a new database secret from rotating, or makes its accounts differ from their role.
+pub async fn warn_about_accounts(from: &str, session: &Session) {
+    let name = from.split(':').next().unwrap_or_default();
+    if find_source(name, session).await.is_ok_and(|source| matches!(label(&source, KIND_LABEL), "postgres" | "mariadb"))
+    {
+        match test_on_manager(test_request(from), session).await {
+            Ok(answer) => answer.remark.lines().for_each(|warning| session.output.warn(warning)),
+            Err(report) => session.output.warn(&format!("the next rotation would fail: {}", report.message)),
+        }
     }
 }
 
@@ -303,6 +370,15 @@ async fn test_definition(name: &str, definition: &Definition, session: &Session)
         for warning in answer.remark.lines() {
             session.output.warn(warning);
         }
+    }
+    for (_, option) in OPTIONAL_SETTINGS.iter().filter(|(key, _)| answer.dropped.iter().any(|dropped| dropped == key)) {
+        session.output.warn(&format!("the source loses its {option}; to keep that, repeat this command with it"));
+    }
+    if definition.issues_verify_full() {
+        session.output.note(
+            "the credentials have sslmode=verify-full, so programs need the server's CA, as in PGSSLROOTCERT; \
+             --client-sslmode changes that",
+        );
     }
     Ok(())
 }
@@ -327,7 +403,7 @@ async fn replace_source(
     session: &Session,
 ) -> Result<(), Report> {
     let labels = source_labels(definition);
-    let obsolete_labels = [KIND_LABEL, ADDRESS_LABEL, CERTIFICATE_LABEL]
+    let obsolete_labels = [KIND_LABEL, ADDRESS_LABEL, CERTIFICATE_LABEL, SSLMODE_LABEL]
         .into_iter()
         .filter(|key| existing.labels.contains_key(*key) && !labels.contains_key(*key))
         .map(str::to_owned)
@@ -363,7 +439,9 @@ fn encode(definition: &Definition) -> v1::Value {
 fn source_labels(definition: &Definition) -> BTreeMap<String, String> {
     let kind = serde_json::to_value(definition.kind).unwrap_or_default();
     let address = definition.get(Key::Endpoint).or(definition.get(Key::Program));
+    let sslmode = SSLMODES.iter().find(|mode| Some(mode.value) == definition.client_sslmode);
     let mut labels = BTreeMap::from([
+        (SSLMODE_LABEL.to_owned(), sslmode.map_or("", |mode| mode.word).to_owned()),
         (KIND_LABEL.to_owned(), kind.as_str().unwrap_or_default().to_owned()),
         (ADDRESS_LABEL.to_owned(), address.unwrap_or_default().to_owned()),
         (CERTIFICATE_LABEL.to_owned(), definition.ca_certificate().unwrap_or_default()),

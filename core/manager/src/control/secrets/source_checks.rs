@@ -1,7 +1,7 @@
 //! Lets operators test external sources of values, such as a Vault or a database. Also refuses requests that would
 //! break a source, or a secret that gets its values from one.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::value::RawValue;
 use wardroom_api::v1;
@@ -38,6 +38,9 @@ pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Resu
         _ => SourcePath::resolve(&call, &request.from)?,
     };
     let source = source_path.source.to_owned();
+    let stored = request.definition.as_ref().and_then(|_| SourcePath::resolve(&call, &source).ok());
+    let stored_settings = stored.map(|stored| setting_names(&stored.definition)).unwrap_or_default();
+    let dropped = stored_settings.difference(&setting_names(&source_path.definition)).cloned().collect();
     let operation = if request.list { SourceOperation::List } else { SourceOperation::Read };
     let answer = if tests_credentials {
         source_path.request_and_record_status(&call, operation).await?
@@ -65,7 +68,15 @@ pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Resu
         fields: fields.unwrap_or_default().into_keys().collect(),
         locations: paths,
         remark: answer.remark,
+        dropped,
     })
+}
+
+/// The names of the settings in a source's definition. Their values are not copied.
+fn setting_names(definition: &SecretBytes) -> BTreeSet<String> {
+    let fields = |json| serde_json::from_slice::<BTreeMap<String, &RawValue>>(json).unwrap_or_default();
+    let settings = fields(definition.expose()).remove("with").map(|with| fields(with.get().as_bytes()));
+    settings.unwrap_or_default().into_keys().collect()
 }
 
 /// Ends a dry run of creating a secret whose value comes from an external source, because asking the source for a value
@@ -163,7 +174,7 @@ fn check_no_pending_withdrawals(state: &State, source: &str) -> Result<(), Failu
             let problem = credentials::describe_problem(&credential_proto);
             let name = &credential.secret_name;
             let alternative = if credential.can_be_written_off() {
-                format!("give up with `wardroom secret write-off {name}`")
+                format!("an admin can give up with `wardroom secret write-off {name}@{}`", key.version)
             } else {
                 format!("disable it now with `wardroom secret revoke {name}@{}`", key.version)
             };

@@ -146,6 +146,12 @@ impl<'a> Definers<'a> {
             let ungrantable = self.ungrantable_privileges(connection, account).await?;
             if let Some(warning) = self.failing_objects_warning(account, &direct_grants, &ungrantable) {
                 warnings.push(warning);
+            } else if let Some(objects) = self.describe_objects(account, None) {
+                warnings.push(format!(
+                    "the definer of {objects} is {}; the other account cannot dump such routines or alter such views, \
+                     so create them again with DEFINER=CURRENT_ROLE",
+                    account.name
+                ));
             }
             if let Some(warning) = self.extra_privileges_warning(&account.name, &direct_grants) {
                 warnings.push(warning);

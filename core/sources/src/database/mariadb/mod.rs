@@ -96,6 +96,11 @@ pub(super) async fn check(
 
     if let Some(RoleAccounts { role, accounts }) = role_accounts {
         check_role_exists(&mut connection, role).await?;
+        let is_read_only =
+            connection.value("SELECT 1 FROM DUAL WHERE CAST(@@read_only AS CHAR) NOT IN ('0', 'OFF')").await?.is_some();
+        if is_read_only && !source_user.grants.allow(&Privilege::new("READ_ONLY ADMIN", ALL_DATABASES)) {
+            return Err("the server is read-only, so it cannot change accounts; use its primary as --endpoint".into());
+        }
         let both_are_members = accounts.iter().all(|account| account.is_member);
         let required_rights =
             if both_are_members { RequiredRights::ChangeAccounts } else { RequiredRights::CreateAccounts };

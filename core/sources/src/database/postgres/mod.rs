@@ -87,10 +87,22 @@ pub(super) async fn check(
         warnings.push(warning);
     }
 
+    if request.definition.client_sslmode.is_none() && super::requires_tls(request.definition) {
+        warnings.push(
+            "the credentials have sslmode=require, which overrides a program's PGSSLMODE=verify-full; once your \
+             programs have the server's CA, repeat `source add` with --replace --client-sslmode verify-full"
+                .to_owned(),
+        );
+    }
+
     let Some(RoleAccounts { role, accounts }) = role_accounts else { return Ok(warnings) };
+    if connection.is_true("pg_is_in_recovery()").await? {
+        return Err("the server is a standby, which cannot change accounts; use its primary as --endpoint".into());
+    }
     // The limit itself is not needed here. The call only serves to fail if the role does not exist.
     query_connection_limit(&connection, role).await?;
     check_privileges(request, &connection, role).await?;
+    warnings.extend(check_is_admitted(request, role, accounts).await?);
 
     // Compare the settings only for accounts that a rotation may create or change.
     for account in accounts.iter().filter(|account| matches!(account.owner, Owner::NoSuchAccount | Owner::Wardroom)) {
@@ -108,6 +120,28 @@ pub(super) async fn check(
     }
     warnings.extend(role_login_warning(&connection, role).await?);
     Ok(warnings)
+}
+
+/// Fails if `pg_hba.conf` rejects one of the accounts. A line for `+ROLE` cannot match an account that does not exist
+/// yet, so that is only a warning.
+async fn check_is_admitted(
+    request: &SourceRequest<'_>,
+    role: &str,
+    accounts: &[Account; 2],
+) -> Result<Option<String>, SourceError> {
+    let members = accounts.iter().filter(|account| account.is_member).count();
+    for account in accounts.iter().filter(|account| account.is_member || members == 0) {
+        let login = Connection::log_in(request, &account.name, None).await;
+        // Translations of the message keep the file's name.
+        if login.is_err_and(|error| error.text.contains("pg_hba.conf")) {
+            let fix = format!("pg_hba.conf needs a line for +{role}, because one for {role} omits its accounts");
+            return match members {
+                0 => Ok(Some(format!("{} is not admitted yet; {fix}", account.name))),
+                _ => Err(format!("{} is not admitted; {fix}", account.name).into()),
+            };
+        }
+    }
+    Ok(None)
 }
 
 /// Returns the role's connection limit, which wardroom copies to its accounts, or `None` if they should have no limit.
@@ -147,6 +181,15 @@ async fn check_needs_password(request: &SourceRequest<'_>, user: &str) -> Result
 /// SQL statements with which a superuser can grant that.
 async fn check_privileges(request: &SourceRequest<'_>, connection: &Connection, role: &str) -> Result<(), SourceError> {
     let user = sanitize(request.definition.require(Key::User)?);
+    let is_superuser = |name: &str| format!("(SELECT rolsuper FROM pg_roles WHERE rolname = {name})");
+    if connection.is_true(&format!("{} AND NOT {}", is_superuser(&literal(role)), is_superuser("current_user"))).await?
+    {
+        return Err(format!(
+            "{role} is a superuser, so {user} may not create its accounts; create a role with only the privileges that \
+             your programs need"
+        )
+        .into());
+    }
     let mut statements = Vec::new();
     if !connection.is_true("(SELECT rolsuper OR rolcreaterole FROM pg_roles WHERE rolname = current_user)").await? {
         statements.push(format!("ALTER ROLE {} CREATEROLE", identifier(&user)));

@@ -58,7 +58,11 @@ async fn a_rotation_breaks_no_object(secret: &mut Secret<'_>, admin: &mut Client
     secret.rotate().await;
     secret.disable("owner_2").await.unwrap();
     assert_eq!(secret.program().await.run("INSERT INTO t VALUES (2); SELECT f(); SELECT * FROM v").await, "2 2");
-    assert_eq!(secret.test().await.unwrap(), "");
+    let warning = secret.test().await.unwrap();
+    assert!(
+        warning.starts_with("the definer of function shop.f, trigger shop.tr, view shop.v is owner_2;"),
+        "{warning}"
+    );
 }
 
 async fn a_session_in_a_routine_is_not_taken_for_its_definer(secret: &mut Secret<'_>, admin: &mut Client) {
