@@ -162,7 +162,7 @@ mod tests {
     }
 
     #[test]
-    fn after_a_rollback_the_next_value_waits_for_another_maximum_age() {
+    fn after_a_rollback_the_wait_grows_up_to_the_maximum_age() {
         let mut cluster = cluster();
         cluster.now_ms = created(&cluster) + AGE_MS;
         let before = created(&cluster);
@@ -170,7 +170,14 @@ mod tests {
         assert_eq!(created(&cluster), before, "the previous version is current again");
         let last = cluster.state.rotations_of(&id()).max_by_key(|rotation| rotation.to).unwrap();
         assert_eq!(last.phase, RotationPhase::RolledBack);
-        assert_eq!(when(&cluster), Some(last.finished_at_ms + AGE_MS), "another full maximum age");
+        let mut waits = Vec::new();
+        for _ in 0..8 {
+            let next_ms = when(&cluster).unwrap();
+            waits.push((next_ms - cluster.now_ms + HOUR_MS / 2) / HOUR_MS);
+            cluster.now_ms = next_ms;
+            roll_back(&mut cluster, RotationCause::Age);
+        }
+        assert_eq!(waits, [1, 1, 2, 4, 8, 16, 24, 24], "in hours");
         // After an operator's own rotation failed, the old version is due by its own age.
         roll_back(&mut cluster, RotationCause::Operator);
         assert_eq!(when(&cluster), Some(before + AGE_MS));

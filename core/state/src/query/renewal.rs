@@ -71,11 +71,11 @@ impl State {
         }
 
         // The last rotation started but failed, so wait before the next one. Each attempt may restart services. If the
-        // value does not expire there is no hurry, so wait for another full maximum age.
+        // value does not expire there is no hurry, so the delay grows from an hour up to the maximum age.
         if let Some(failed_at_ms) = self.failed_scheduled_rotation_ms(secret) {
             let delay_ms = match validity {
                 Some(validity) => validity.delay_after_failed_rotation(due_ms, failed_at_ms),
-                None => max_age_ms,
+                None => failed_at_ms.saturating_sub(due_ms).max(HOUR_MS).min(max_age_ms),
             };
             due_ms = due_ms.max(failed_at_ms.saturating_add(delay_ms));
         }
