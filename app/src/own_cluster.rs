@@ -43,7 +43,7 @@ pub fn run_own_cluster<F: Future<Output = ConsoleResult>>(
     console: impl FnOnce(Client, Managers) -> F,
 ) -> ConsoleResult {
     process_hardening::lock_all_memory();
-    let dir = endpoint::embedded_cluster_dir(&|name| std::env::var_os(name))?;
+    let dir = endpoint::embedded_cluster_dir(&endpoint::environment)?;
     let new_cluster =
         NewCluster { name: "local".to_owned(), managers: MANAGERS, workers: WORKERS, age: Duration::ZERO };
     match cluster_dir::open(&dir, &new_cluster, &OsRandom)? {

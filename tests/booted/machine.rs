@@ -128,7 +128,7 @@ impl Machine {
     /// Runs a line that has to succeed, and returns its output without the last line end.
     #[track_caller]
     pub(crate) fn ok(&self, line: &str) -> String {
-        let CommandOutput { code, out, err } = self.run(line);
+        let CommandOutput { code, out, err, .. } = self.run(line);
         assert_eq!(code, 0, "on {}: {line}\n{out}{err}", self.name);
         out.trim_end().to_owned()
     }

@@ -34,6 +34,8 @@ pub struct CommandOutput {
     pub code: i32,
     pub out: String,
     pub err: String,
+    /// The lines of standard error that report progress, which are not in `err`.
+    pub progress: String,
 }
 
 impl CommandOutput {
@@ -61,10 +63,14 @@ impl CommandOutput {
 
 impl From<Output> for CommandOutput {
     fn from(output: Output) -> Self {
+        // Whether a command reports its progress depends on the machine's load.
+        let err = String::from_utf8_lossy(&output.stderr);
+        let (progress, err) = err.split_inclusive('\n').partition(|line| line.starts_with("progress: "));
         Self {
             code: output.status.code().unwrap_or(-1),
             out: String::from_utf8_lossy(&output.stdout).into_owned(),
-            err: String::from_utf8_lossy(&output.stderr).into_owned(),
+            err,
+            progress,
         }
     }
 }

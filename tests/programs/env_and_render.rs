@@ -39,6 +39,10 @@ fn a_program_gets_the_variables_of_an_imported_env_file() {
     demo.run(&["env", "import", "test", &file("test.env", "DB_PASSWORD=other\n"), "--yes"]).ok();
     let differing = demo.run(&["env", "ls", "--differing", "--format", "json"]).json();
     assert_eq!(differing, serde_json::json!({ "API_TOKEN": { "prod": 2 } }));
+    demo.run(&["env", "import", "net", &file("net.env", "HTTP_PROXY=a\nhttp_proxy=a\n"), "--yes"]).ok();
+    let layered =
+        "run --env-prefix prod. --env-prefix test. --env-prefix net. -- printenv DB_PASSWORD http_proxy HTTP_PROXY";
+    assert_eq!(demo.line(layered).ok(), "other\na\na\n");
     let show = "printf '%s|%s' \"$DB_PASSWORD\" \"$API_TOKEN\"";
     let printed = demo.run(&["run", "--env-prefix", "prod.", "--", "sh", "-c", show]);
     assert_eq!((printed.out.as_str(), printed.code), ("Zq8-vT2mB x4|longer-than-before", 0));
@@ -102,8 +106,15 @@ fn a_rendered_configuration_follows_a_rotation() {
         std::fs::read(in_memory.path().join("reloads")).is_ok_and(|lines| lines.len() == 1).then_some(())
     });
     let pid = rustix::process::Pid::from_child(&watching);
+    let has = |expected: &str| std::fs::read_to_string(&out).is_ok_and(|text| text == expected).then_some(());
+    std::fs::remove_file(&out).unwrap();
+    until("the deleted file is back", || has("pw=\"two\"\n"));
+    std::fs::write(on_disk.path().join("app.tmpl"), "key={{ secret \"db\" }}").unwrap();
+    rustix::process::kill_process(pid, rustix::process::Signal::HUP).unwrap();
+    until("the new template is used", || has("key=two"));
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
     exit_of(&mut watching);
+    demo.run(&["render", &to(&in_memory, ""), &again]).refused(2, &["two templates would write"]);
 }
 
 #[test]

@@ -64,7 +64,7 @@ fn a_value_is_found_in_a_git_history_and_in_a_log() {
     demo.run(&["secret", "rotate", "db", "--generate", "32", "--yes"]).ok();
     assert_eq!(demo.feed(&["scan", "-"], log.as_bytes()).code, 1);
     let clean = demo.feed(&["scan", "-"], "an innocent line\n".repeat(100_000).as_bytes());
-    assert!(clean.code == 0 && clean.err.contains("no secret value found in 2 MB"), "{}", clean.err);
+    assert!(clean.code == 0 && clean.err.contains("no secret value found in 1.6 MiB"), "{}", clean.err);
     let audit = demo.run(&["audit", "ls", "--format", "json"]).json();
     let scans = audit["records"].as_array().unwrap().iter().filter(|record| record["action"] == "secret.scan");
     assert!(scans.clone().any(|record| record["detail"].as_str().unwrap().ends_with("passages: db v1")));

@@ -7,6 +7,7 @@
 
 pub mod completion;
 mod plan;
+mod progress_log;
 pub mod run;
 mod terminal;
 

@@ -11,10 +11,11 @@ use wardroom_commands::time;
 use wardroom_report::{Report, sanitize};
 
 use crate::plan;
+use crate::progress_log::ProgressLog;
 
 /// Creates the `Output` through which a command prints to the standard streams, in the format that `arguments` select.
 pub fn standard_output(arguments: &Arguments) -> Output {
-    let terminal = Terminal { only_plans: arguments.plan, is_confirmed: arguments.yes, has_progress: Cell::new(false) };
+    let terminal = Terminal { only_plans: arguments.plan, is_confirmed: arguments.yes, ..Terminal::default() };
     Output {
         format: arguments.format.clone(),
         advice: Advice::new(&arguments.selection, &COMMANDS),
@@ -24,6 +25,7 @@ pub fn standard_output(arguments: &Arguments) -> Output {
 
 /// Prints to the standard streams. It never keeps a stream locked, because another thread writes the output of an
 /// attached container. Failures to print a note or progress are ignored, because they cannot be reported anywhere.
+#[derive(Default)]
 struct Terminal {
     /// Whether `--plan` was specified, so that a change is only shown and not made.
     only_plans: bool,
@@ -31,6 +33,7 @@ struct Terminal {
     is_confirmed: bool,
     /// Whether the cursor is on a progress line, which must be cleared before a note is printed.
     has_progress: Cell<bool>,
+    progress_log: ProgressLog,
 }
 
 impl Frontend for Terminal {
@@ -47,7 +50,7 @@ impl Frontend for Terminal {
     }
 
     fn note(&self, note: Note) {
-        self.progress(None);
+        self.draw_progress(None);
         let _ = writeln!(io::stderr(), "{}", note.line());
     }
 
@@ -55,15 +58,8 @@ impl Frontend for Terminal {
         io::stderr().is_terminal()
     }
 
-    /// Replaces the progress line with `text`, or clears it if `text` is `None`.
     fn progress(&self, text: Option<&str>) {
-        // `\r` moves to the start of the line, and `ESC [ K` erases the line from there.
-        let had_progress = self.has_progress.replace(text.is_some());
-        let _ = match text {
-            Some(text) => write!(io::stderr(), "\r\u{1b}[K{text}"),
-            None if had_progress => write!(io::stderr(), "\r\u{1b}[K"),
-            None => Ok(()),
-        };
+        if self.is_live() { self.draw_progress(text) } else { self.progress_log.set(text) }
     }
 
     fn only_plans(&self) -> bool {
@@ -116,6 +112,17 @@ impl Frontend for Terminal {
 }
 
 impl Terminal {
+    /// Replaces the progress line with `text`, or clears it if `text` is `None`.
+    fn draw_progress(&self, text: Option<&str>) {
+        // `\r` moves to the start of the line, and `ESC [ K` erases the line from there.
+        let had_progress = self.has_progress.replace(text.is_some());
+        let _ = match text {
+            Some(text) => write!(io::stderr(), "\r\u{1b}[K{text}"),
+            None if had_progress => write!(io::stderr(), "\r\u{1b}[K"),
+            None => Ok(()),
+        };
+    }
+
     /// Prints what a change would do. With `--plan`, that is the command's result. Otherwise it precedes the
     /// confirmation prompt. If the plan has a `listing`, that table is printed instead of its steps.
     fn print_plan(&self, plan: &Plan, cluster: &ReviewedCluster<'_>, output: &Output) -> Result<(), Report> {

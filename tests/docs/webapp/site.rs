@@ -135,7 +135,7 @@ impl Site {
     /// Runs a script in which every command must succeed, and returns its output.
     #[track_caller]
     pub(super) fn ok(&self, script: &str) -> String {
-        let CommandOutput { code, out, err } = self.shell(&format!("set -e\n{script}")).output().unwrap().into();
+        let CommandOutput { code, out, err, .. } = self.shell(&format!("set -e\n{script}")).output().unwrap().into();
         // psql exits with 0 even if a statement on its input fails.
         assert!(code == 0 && !err.contains("ERROR:"), "{script}\n{out}{err}");
         out

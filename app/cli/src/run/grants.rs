@@ -2,6 +2,7 @@
 //! read a secret file. The values for `--env` are read from the files after the worker has confirmed them, and are
 //! wiped from this process once the program has started.
 
+use std::collections::BTreeSet;
 use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
@@ -56,6 +57,10 @@ struct VariableOption {
 }
 
 impl VariableOption {
+    fn variable(&self) -> &str {
+        self.text.split('=').next().unwrap_or_default()
+    }
+
     fn flag(&self) -> &'static str {
         if self.is_path { "--env-path" } else { "--env" }
     }
@@ -72,8 +77,10 @@ pub fn required_secrets(arguments: &Run, user: &User, secret_names: &[String]) -
     }
 
     let mut options = explicit_variable_options(arguments);
-    if let Some(prefix) = &arguments.env_prefix {
-        options.extend(expand_prefix(prefix, secret_names)?);
+    for prefix in arguments.env_prefix.iter().rev() {
+        let taken: BTreeSet<String> = options.iter().map(|option| option.variable().to_owned()).collect();
+        let expanded = expand_prefix(prefix, secret_names)?;
+        options.extend(expanded.into_iter().filter(|option| !taken.contains(option.variable())));
     }
     for option in options {
         let variable = parse_variable(&option, user, &mut required.grants)
@@ -87,7 +94,7 @@ pub fn required_secrets(arguments: &Run, user: &User, secret_names: &[String]) -
         }
         required.variables.push(variable);
     }
-    if let Some(prefix) = &arguments.env_prefix {
+    for prefix in &arguments.env_prefix {
         add_original_spellings(&mut required, prefix, secret_names);
     }
 

@@ -233,7 +233,7 @@ fn check_arguments(arguments: &Run) -> Result<(), Report> {
     let has_no_secrets = arguments.secrets.is_empty()
         && arguments.env.is_empty()
         && arguments.env_path.is_empty()
-        && arguments.env_prefix.is_none();
+        && arguments.env_prefix.is_empty();
     if has_no_secrets {
         let hint = if arguments.container.plain_env.is_empty() {
             "put --secret NAME or --env VAR=NAME before the command, or start the command without wardroom"
@@ -268,7 +268,7 @@ fn warn_about_variables(arguments: &Run, required: &RequiredSecrets) {
     }
 
     // `env import prod` names its secrets `prod.NAME`, so `--env-prefix prod` results in variables named `.NAME`.
-    if let Some(prefix) = &arguments.env_prefix
+    if let Some(prefix) = arguments.env_prefix.iter().find(|prefix| !prefix.ends_with('.'))
         && required.variables.iter().any(|variable| variable.name.starts_with('.'))
     {
         note(&format!("the names of the variables keep the dot; did you mean --env-prefix {}.?", sanitize(prefix)));

@@ -112,7 +112,7 @@ impl<'a> SecretProvider<'a> {
                 Ok((required, ProvidedSecrets::LocalWorker(service, session)))
             }
             Self::Runner(token) => {
-                if arguments.env_prefix.is_none() {
+                if arguments.env_prefix.is_empty() {
                     // Validate the options first, so that a mistake is reported before anything is sent. With
                     // `--env-prefix`, validation has to wait for the managers' list of secret names.
                     grants::required_secrets(arguments, user, &[])?;
@@ -137,12 +137,12 @@ async fn request_for_local_worker(
     user: &User,
     program: &str,
 ) -> Result<(RequiredSecrets, TemporaryService), Report> {
-    let secret_names = match arguments.env_prefix {
-        Some(_) => session.secrets().await?.into_iter().map(|secret| secret.name).collect(),
-        None => Vec::new(),
+    let secret_names = match arguments.env_prefix[..] {
+        [] => Vec::new(),
+        _ => session.secrets().await?.into_iter().map(|secret| secret.name).collect(),
     };
     let required = grants::required_secrets(arguments, user, &secret_names)?;
-    if arguments.env_prefix.is_none() {
+    if arguments.env_prefix.is_empty() {
         // Tell the user which secret is meant wherever an option names one by a prefix of its id.
         session.note_id_prefixes_in_grants(&required.grants).await;
     }
@@ -210,14 +210,14 @@ async fn request_for_runner(
     user: &User,
     program: &str,
 ) -> Result<RequiredSecrets, Report> {
-    let secret_names = match &arguments.env_prefix {
-        Some(prefix) => {
-            // With a prefix, this call only lists the matching names.
-            let list_request = v1::LendSecretsRequest { prefix: Some(prefix.clone()), ..Default::default() };
-            runner.call(&list_request).await.map_err(call_failure)?.names
-        }
-        None => Vec::new(),
-    };
+    let mut secret_names = Vec::new();
+    for prefix in &arguments.env_prefix {
+        // With a prefix, this call only lists the matching names.
+        let list_request = v1::LendSecretsRequest { prefix: Some(prefix.clone()), ..Default::default() };
+        secret_names.extend(runner.call(&list_request).await.map_err(call_failure)?.names);
+    }
+    secret_names.sort_unstable();
+    secret_names.dedup();
     let required = grants::required_secrets(arguments, user, &secret_names)?;
 
     let request = v1::LendSecretsRequest {

@@ -61,6 +61,18 @@ impl Signals {
         }
     }
 
+    /// Like [`Self::next_fatal`], but calls `reload` for a SIGHUP, unless it means that the terminal has closed.
+    pub async fn until_fatal(&mut self, reload: impl Fn()) {
+        loop {
+            match self.next_any().await {
+                CaughtSignal { number: SIGHUP, is_from_terminal: false } => reload(),
+                CaughtSignal { number, .. }
+                    if [SIGCONT, SIGWINCH].contains(&number) || self.ignored.contains(&number) => {}
+                CaughtSignal { .. } => return,
+            }
+        }
+    }
+
     /// Waits for SIGHUP, SIGINT, SIGQUIT or SIGTERM, and returns its number.
     ///
     /// Use this while the program is being restarted. Other signals, such as SIGUSR1, are meant for the program, so

@@ -8,6 +8,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use gotmpl::{MissingKey, Template, TemplateError, ToValue, Value};
+use serde::Serialize;
 use serde_json::Value as Json;
 use serde_json::value::RawValue;
 use wardroom_commands::{go_template, limited_read};
@@ -231,11 +232,11 @@ fn template_functions(source: &str, secrets_dir: &Path, budget: &Budget) -> Temp
         })
         .func("toJSON", move |args| {
             let json = raw_for_compact.to_json(single_argument("toJSON", args)?);
-            Ok(json.to_string().to_value())
+            Ok(serde_json::to_string(&json).unwrap_or_default().to_value())
         })
         .func("toJSONPretty", move |args| {
             let json = raw_for_pretty.to_json(single_argument("toJSONPretty", args)?);
-            Ok(format!("{json:#}").to_value())
+            Ok(serde_json::to_string_pretty(&json).unwrap_or_default().to_value())
         });
     add_text_functions(template, budget)
 }
@@ -386,22 +387,39 @@ impl RawJsonTexts {
     }
 
     /// Converts a template value to JSON. Strings that are raw JSON become numbers, lists and objects again.
-    fn to_json(&self, value: &Value) -> Json {
+    fn to_json(&self, value: &Value) -> ExactJson {
         match value {
-            Value::String(text) => {
-                if self.contains(text)
-                    && let Ok(json) = serde_json::from_str(text)
-                {
-                    return json;
-                }
-                Json::String(text.to_string())
+            // The parser limits the depth of a whole value.
+            Value::String(text) if self.contains(text) && serde_json::from_str::<Json>(text).is_ok() => {
+                ExactJson::parse(text)
             }
-            Value::List(elements) => elements.iter().map(|element| self.to_json(element)).collect(),
+            Value::List(elements) => ExactJson::List(elements.iter().map(|element| self.to_json(element)).collect()),
             Value::Map(fields) => {
-                let fields = fields.iter().map(|(name, field)| (name.to_string(), self.to_json(field)));
-                Json::Object(fields.collect())
+                ExactJson::Object(fields.iter().map(|(name, field)| (name.to_string(), self.to_json(field))).collect())
             }
-            other => go_template::to_json(other),
+            other => ExactJson::Other(go_template::to_json(other)),
+        }
+    }
+}
+
+/// JSON whose numbers keep their text.
+#[derive(Serialize)]
+#[serde(untagged)]
+enum ExactJson {
+    List(Vec<Self>),
+    Object(BTreeMap<String, Self>),
+    Scalar(Box<RawValue>),
+    Other(Json),
+}
+
+impl ExactJson {
+    fn parse(text: &str) -> Self {
+        if let Ok(elements) = serde_json::from_str::<Vec<&RawValue>>(text) {
+            Self::List(elements.into_iter().map(|element| Self::parse(element.get())).collect())
+        } else if let Ok(fields) = serde_json::from_str::<BTreeMap<String, &RawValue>>(text) {
+            Self::Object(fields.into_iter().map(|(name, field)| (name, Self::parse(field.get()))).collect())
+        } else {
+            Self::Scalar(serde_json::from_str(text).unwrap_or_default())
         }
     }
 }
@@ -586,6 +604,8 @@ mod tests {
             assert_eq!(expand_with_app(app, template).as_deref(), Ok(expected), "{template}");
         }
         assert_eq!(expand_with_app(r#"{"a":1}"#, "{{ .Data.data | toJSONPretty }}").as_deref(), Ok("{\n  \"a\": 1\n}"));
+        let numbers = r#"{"a":1712345678.123450,"b":[{"c":1e3}]}"#;
+        assert_eq!(expand_with_app(numbers, "{{ .Data.data | toJSON }}").as_deref(), Ok(numbers));
         assert!(expand_with_app(app, "{{ .Data.data.text | base64Decode }}").is_err());
     }
 }

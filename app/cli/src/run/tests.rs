@@ -43,10 +43,11 @@ fn a_secret_with_several_variables_is_granted_once() {
 
 #[test]
 fn a_prefix_sets_a_variable_for_every_matching_secret() {
-    let secret_names = ["app.db-password", "app.token", "app.TF_VAR_db", "app.KEY", "other"].map(str::to_owned);
+    let secret_names =
+        ["app.db-password", "app.token", "app.TF_VAR_db", "app.KEY", "dev.TOKEN", "other"].map(str::to_owned);
     let prefix = |prefix: &str, env: &[&str]| {
         let run = Run {
-            env_prefix: Some(prefix.into()),
+            env_prefix: prefix.split(' ').map(str::to_owned).collect(),
             env_path: vec!["TOKEN_FILE=app.token".into()],
             ..arguments(&[], env)
         };
@@ -69,7 +70,12 @@ fn a_prefix_sets_a_variable_for_every_matching_secret() {
             ("TF_VAR_db", "app.TF_VAR_db", false),
         ]
     );
-    let twice = prefix("app.", &["TOKEN=other"]).unwrap_err();
+    let token = |prefixes, env| {
+        let variables = prefix(prefixes, env).unwrap().variables;
+        variables.into_iter().find(|variable| variable.name == "TOKEN").unwrap().target
+    };
+    assert_eq!([token("app.", &["TOKEN=other"]), token("app. dev.", &[])], ["other", "dev.TOKEN"]);
+    let twice = prefix("app.", &["TOKEN=other", "TOKEN=app.token"]).unwrap_err();
     assert_eq!(twice.message, "variable TOKEN is set twice, by other and app.token");
     assert_eq!(prefix("shop.", &[]).unwrap_err().exit, Exit::NotFound);
 }

@@ -34,7 +34,7 @@ pub struct SecretWatcher {
 
 impl SecretWatcher {
     pub fn watch(dir: &Path) -> Result<Self, Report> {
-        let inotify = open_inotify(dir).map_err(|error| {
+        let inotify = open_inotify([dir], WatchFlags::CREATE | WatchFlags::MOVED_TO).map_err(|error| {
             Report::failure(format!("cannot watch the secrets for changes: {error}"))
                 .hint("run the command without --on-change, or raise fs.inotify.max_user_instances")
         })?;
@@ -61,15 +61,7 @@ impl SecretWatcher {
     /// Waits for the next change. This method is cancel safe: a change is not lost if the future is dropped.
     pub async fn next(&mut self) {
         while !self.is_pending() {
-            let Ok(mut readiness) = self.inotify.readable().await else {
-                // No further change can be noticed, so wait forever.
-                return std::future::pending().await;
-            };
-            // Discard the events. They only serve to wake this task, and `is_pending` then checks for new files.
-            let mut buffer = [MaybeUninit::uninit(); 4096];
-            let mut events = Reader::new(self.inotify.get_ref(), &mut buffer);
-            while !matches!(events.next(), Err(Errno::AGAIN)) {}
-            readiness.clear_ready();
+            next_events(&self.inotify).await;
         }
 
         // Pause so that changes in quick succession count as one. The deadline is stored to survive a cancellation.
@@ -79,14 +71,39 @@ impl SecretWatcher {
     }
 }
 
-/// Returns an inotify descriptor that becomes readable when an entry is created in `dir` or moved into it.
+/// Waits until one of the files is gone, or forever if they cannot be watched.
+pub async fn until_deleted(files: &[PathBuf]) {
+    let dirs = files.iter().filter_map(|file| file.parent());
+    let Ok(inotify) = open_inotify(dirs, WatchFlags::DELETE | WatchFlags::MOVED_FROM) else {
+        return std::future::pending().await;
+    };
+    while files.iter().all(|file| file.exists()) {
+        next_events(&inotify).await;
+    }
+}
+
+/// Waits for events, and discards them. They only serve to wake the caller, which then looks at the files.
+async fn next_events(inotify: &AsyncFd<OwnedFd>) {
+    let Ok(mut readiness) = inotify.readable().await else {
+        // No further change can be noticed, so wait forever.
+        return std::future::pending().await;
+    };
+    let mut buffer = [MaybeUninit::uninit(); 4096];
+    let mut events = Reader::new(inotify.get_ref(), &mut buffer);
+    while !matches!(events.next(), Err(Errno::AGAIN)) {}
+    readiness.clear_ready();
+}
+
+/// Returns an inotify descriptor that becomes readable after one of the `events` in any of the directories.
 #[expect(
     deprecated,
     reason = "its successor is unsafe; what is deprecated concerns types that close early, an OwnedFd does not"
 )]
-fn open_inotify(dir: &Path) -> std::io::Result<AsyncFd<OwnedFd>> {
+fn open_inotify<'a>(dirs: impl IntoIterator<Item = &'a Path>, events: WatchFlags) -> std::io::Result<AsyncFd<OwnedFd>> {
     let inotify = init(CreateFlags::CLOEXEC | CreateFlags::NONBLOCK)?;
-    add_watch(&inotify, dir, WatchFlags::CREATE | WatchFlags::MOVED_TO)?;
+    for dir in dirs {
+        add_watch(&inotify, dir, events)?;
+    }
     AsyncFd::new(inotify)
 }
 

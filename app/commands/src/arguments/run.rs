@@ -17,9 +17,9 @@ pub struct Run {
     /// Set an environment variable to the path of a secret's file (repeatable)
     #[arg(long, value_name = "VAR=NAME")]
     pub env_path: Vec<String>,
-    /// Set an environment variable for every secret whose name has this prefix
+    /// Set an environment variable for every secret whose name has this prefix (repeatable; the last one wins)
     #[arg(long, value_name = "PREFIX")]
-    pub env_prefix: Option<String>,
+    pub env_prefix: Vec<String>,
     /// Do not override variables that are already set
     #[arg(long)]
     pub keep_env: bool,

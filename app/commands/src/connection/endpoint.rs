@@ -35,8 +35,14 @@ const BUNDLE_VARIABLE: &str = "WARDROOM_BUNDLE";
 /// A function that reads an environment variable. Tests pass their own instead of [`environment`].
 pub type EnvLookup<'a> = &'a dyn Fn(&str) -> Option<OsString>;
 
+/// Reads a variable. systemd sets no `HOME` for root's units, so that falls back to the user database.
 pub fn environment(name: &str) -> Option<OsString> {
-    std::env::var_os(name)
+    if name == "HOME" { std::env::home_dir().map(OsString::from) } else { std::env::var_os(name) }
+}
+
+/// Like [`environment`], but a value that is not valid UTF-8 counts as not set.
+pub fn environment_text(name: &str) -> Option<String> {
+    environment(name)?.into_string().ok()
 }
 
 /// The address of a cluster, and how it was selected.
@@ -192,7 +198,7 @@ impl ClusterEndpoint {
             return Err(Report::usage(format!("{self} is not a Docker Swarm"))
                 .hint("select a Docker Swarm with --host or --context"));
         };
-        wardroom_engine::Engine::find(host, &|name| std::env::var(name).ok()).map_err(|reason| {
+        wardroom_engine::Engine::find(host, &environment_text).map_err(|reason| {
             Report::usage(format!("cannot use {self}: {reason}")).hint("`docker context ls` lists the Docker contexts")
         })
     }

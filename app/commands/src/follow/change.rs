@@ -170,9 +170,8 @@ pub async fn wait_for_rotations(started: &[RotateSecretResponse], session: &Sess
     batch::combine_errors(errors)
 }
 
-/// Updates the progress line of a terminal.
 pub(super) fn show_progress(verdict: &Verdict, session: &Session) {
-    if session.output.is_live() && verdict.is_under_way() {
+    if verdict.is_under_way() {
         session.output.progress(&verdict.text);
     }
 }

@@ -30,7 +30,7 @@ pub async fn wait(
         for manager in progress.done().filter(|manager| before.done().all(|done| done.node_id != manager.node_id)) {
             output.info(&manager.finished_text());
         }
-        if output.is_live() && verdict.is_under_way() {
+        if verdict.is_under_way() {
             output.progress(&progress.text());
         }
     };

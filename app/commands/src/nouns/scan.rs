@@ -208,7 +208,7 @@ async fn show_progress(bytes_searched: &AtomicU64, output: &Output) -> Infallibl
         tokio::time::sleep(PROGRESS_INTERVAL).await;
         let megabytes = bytes_searched.load(Ordering::Relaxed) / 1_000_000;
         // Nothing is shown before the first megabyte, because the user may be typing the input.
-        if megabytes > 0 && output.is_live() {
+        if megabytes > 0 {
             output.progress(&format!("searched {megabytes} MB"));
         }
     }
@@ -312,9 +312,9 @@ fn verdict(leaks: &BTreeSet<Leak>, coverage: &PassageSearch) -> Result<String, R
         )));
     }
 
-    let megabytes = coverage.bytes_searched.div_ceil(1_000_000);
+    let size = wardroom_view::format::size(coverage.bytes_searched);
     match coverage.failures.as_slice() {
-        [] => Ok(format!("no secret value found in {megabytes} MB: {}", coverage.target_labels.join(", "))),
+        [] => Ok(format!("no secret value found in {size}: {}", coverage.target_labels.join(", "))),
         [missed] if coverage.has_missing_target => Err(Report::failure(format!("cannot search {missed}"))
             .hint("check the name; to search a remote repository, clone it first")),
         [missed] => Err(Report::failure(format!("cannot search {missed}"))
@@ -344,7 +344,7 @@ mod tests {
             };
             super::verdict(&BTreeSet::new(), &seen).map_err(|report| report.message)
         };
-        assert_eq!(verdict(&[]).unwrap(), "no secret value found in 1 MB: folder x");
+        assert_eq!(verdict(&[]).unwrap(), "no secret value found in 1 byte: folder x");
         assert_eq!(
             verdict(&["a.zip: zip files are not searched"]).unwrap_err(),
             "cannot search a.zip: zip files are not searched"

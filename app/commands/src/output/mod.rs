@@ -4,6 +4,7 @@
 //! one object per line.
 
 use std::rc::Rc;
+use std::time::Duration;
 
 use serde_json::Value;
 use wardroom_api::ClusterView;
@@ -33,6 +34,9 @@ pub use plan_text::Overview;
 pub use recorder::{Recorder, Stage, Transcript};
 pub use table::{PrintedPages, Table};
 pub use wardroom_view::order::natural_order;
+
+/// After this time without a response, a command says what it waits for.
+const SLOW_CALL: Duration = Duration::from_millis(900);
 
 /// Builds a JSON object from the listed fields of a struct, in this order. `name: value` sets a field to an expression
 /// instead. The identifiers become the JSON keys, which scripts rely on.
@@ -150,12 +154,22 @@ impl Output {
         self.frontend.is_live()
     }
 
-    /// Shows progress: on a terminal it replaces the previous progress line, otherwise it is printed as a line.
+    /// Shows progress: on a terminal it replaces the previous progress line, otherwise it is printed if it lasts.
     pub fn progress(&self, text: &str) {
-        if self.is_live() {
-            self.frontend.progress(Some(&sanitize(text)));
-        } else {
-            self.info(text);
+        self.frontend.progress(Some(&sanitize(text)));
+    }
+
+    /// Awaits a call, and says so if it is slow, as it is without a leader.
+    pub fn await_call<F: Future>(&self, call: F) -> impl Future<Output = F::Output> + use<F> {
+        let (frontend, mut call) = (Rc::clone(&self.frontend), Box::pin(call));
+        async move {
+            if let Ok(answer) = tokio::time::timeout(SLOW_CALL, &mut call).await {
+                return answer;
+            }
+            frontend.progress(Some("waiting for a response from the cluster"));
+            let answer = call.await;
+            frontend.progress(None);
+            answer
         }
     }
 

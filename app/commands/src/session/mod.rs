@@ -12,9 +12,10 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
 use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{self, Kind, object};
-use wardroom_api::{CallError, CallFuture, CallKind, Cause, Client, ClusterObject, ClusterView, Method};
+use wardroom_api::{CallError, CallKind, Cause, Client, ClusterObject, ClusterView, Method};
 use wardroom_report::{Exit, Report};
 use wardroom_spec::did_you_mean;
 
@@ -96,14 +97,14 @@ impl Session {
     ///
     /// The session remembers when a call has made a change, so that the errors of later calls don't claim that nothing
     /// was changed.
-    pub fn call<M: Method>(&self, mut message: M) -> CallFuture<M::Answer> {
+    pub fn call<M: Method>(&self, mut message: M) -> LocalBoxFuture<'static, Result<M::Answer, CallError>> {
         let is_change = message.is_change();
         if is_change && self.only_plans() {
             let text = format!("a plan must not change anything, so {} was not called", M::PATH);
             return Box::pin(std::future::ready(Err(CallError::Internal(text))));
         }
         let has_changed = Arc::clone(&self.has_changed);
-        Box::pin(self.client.call(message).map(move |response| {
+        Box::pin(self.output.await_call(self.client.call(message)).map(move |response| {
             let made_change = is_change && response.is_ok();
             let had_changed_before = has_changed.fetch_or(made_change, Ordering::Relaxed);
             if had_changed_before { response.map_err(CallError::after_change) } else { response }
@@ -149,12 +150,15 @@ impl Session {
 
     /// Makes a call that only a machine's daemon can serve, with a long deadline.
     pub async fn call_daemon<M: Method>(&self, message: M) -> Result<M::Answer, Report> {
-        self.client.call_within(LONG_DEADLINE, message).await.map_err(|error| self.daemon_error(error))
+        self.output
+            .await_call(self.client.call_within(LONG_DEADLINE, message))
+            .await
+            .map_err(|error| self.daemon_error(error))
     }
 
     /// Makes a call that locks or unlocks the managers on this machine, or reads their lock state.
     pub async fn call_lock<M: Method>(&self, message: M) -> Result<M::Answer, Report> {
-        self.client.call_within(LONG_DEADLINE, message).await.map_err(|error| {
+        self.output.await_call(self.client.call_within(LONG_DEADLINE, message)).await.map_err(|error| {
             if !matches!(error, CallError::UnknownCall(_)) {
                 return error.into();
             }
@@ -190,6 +194,7 @@ impl Session {
             combined.index = page.index;
             combined.objects.extend(page.objects);
             combined.left_out = page.left_out;
+            combined.caller = page.caller;
         }
         Ok(combined)
     }
@@ -268,6 +273,7 @@ impl Session {
                 has_monitoring = cluster.supports(Feature::Monitoring);
             }
             snapshot.objects.extend(response.objects);
+            snapshot.caller = snapshot.caller.or(response.caller);
             // `left_out` describes the secrets that a summary omits. Only the list of secrets has it.
             if snapshot.left_out.is_none() {
                 snapshot.left_out = response.left_out;

@@ -28,7 +28,7 @@ pub enum DollarMode<'a> {
     Refuse,
     /// A dollar sign is an ordinary character.
     Literal,
-    /// A dollar sign starts a variable, as in Compose. Its value comes from this lookup, or else from an earlier line.
+    /// A dollar sign starts a variable, as in Compose. Its value comes from an earlier line, or else this lookup.
     Expand(Lookup<'a>),
 }
 
@@ -207,13 +207,11 @@ fn resolve_dollars(
     }
 }
 
-/// Returns the value of a variable. As in Compose, the user's environment takes priority over earlier lines.
+/// Returns the value of a variable. Compose prefers the user's environment, but an import stores the file's own
+/// variables, which have to agree with each other.
 fn lookup_variable(name: &str, environment: Lookup<'_>, earlier_variables: &VariablesByName) -> Option<String> {
-    if let Some(value) = environment(name) {
-        return Some(value);
-    }
-    let value = earlier_variables.get(name)?.value.as_ref()?;
-    Some(value.as_str().to_owned())
+    let own_value = earlier_variables.get(name).and_then(|variable| variable.value.as_ref());
+    own_value.map(|value| value.as_str().to_owned()).or_else(|| environment(name))
 }
 
 /// Why a line of a `.env` file is invalid. The messages never quote the line, because it may contain a secret.
@@ -534,9 +532,9 @@ mod tests {
         let (variables, messages) = read("A=1\nB=\"x\ny\"\nA=2\nC=p$B\n", DollarMode::Expand(&|_| None));
         assert_eq!(variables[2], ("C".to_owned(), Some("px\ny".to_owned())));
         assert_eq!(messages, [".env:4:1: A is also set in line 1; the later value is used"]);
-        let text = "A=1\nB=\"pa\\$word $A\"\nC='$A'\n";
-        let (variables, _) = read(text, DollarMode::Expand(&|name| (name == "A").then(|| "shell".to_owned())));
-        assert_eq!(variables[1].1.as_deref(), Some("pa$word shell"));
+        let text = "A=1\nB=\"pa\\$word $A $Z\"\nC='$A'\n";
+        let (variables, _) = read(text, DollarMode::Expand(&|_| Some("shell".to_owned())));
+        assert_eq!(variables[1].1.as_deref(), Some("pa$word 1 shell"));
         assert_eq!(variables[2].1.as_deref(), Some("$A"));
         let (_, messages) = read("A=s3cret$x\n=b\nC='s3cret\n", DollarMode::Refuse);
         assert_eq!(messages.len(), 3);

@@ -310,12 +310,13 @@ fn insert_pair(pairs: &mut Pairs, key: &str, value: Located<Option<String>>, sub
     }
 }
 
-/// Reads a scalar as text. An unquoted number is reformatted as Docker does it, so that `1.10` becomes `1.1`.
+/// Reads a scalar as text. A number keeps its text, although Docker would turn `1.10` into `1.1`.
 fn read_text_or_number(node: &Node, subject: &str, problems: &mut Problems) -> Option<String> {
     let text = read_text(node, subject, problems)?;
     let is_unquoted = matches!(&node.value, Value::Scalar(scalar) if scalar.is_unquoted);
-    if is_unquoted && let Some(number) = normalize_number(&text) {
-        return Some(number);
+    if is_unquoted && normalize_number(&text).is_some_and(|number| number != text) {
+        let warning = format!("{subject}: this number keeps its text, but Docker would rewrite it; put it in quotes");
+        problems.warn(&node.location, warning);
     }
     Some(text)
 }

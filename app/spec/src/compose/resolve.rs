@@ -1,5 +1,6 @@
 //! Resolves the networks, volumes and host paths that a service refers to.
 
+use wardroom_api::host_files::{READ_ONLY_SOCKET_DIR, mount_warning};
 use wardroom_api::v1;
 
 use super::problem::Problems;
@@ -13,9 +14,6 @@ pub const BUILT_IN_NETWORKS: &[&str] = &["host", "none", "bridge"];
 
 /// The two usual paths of the socket of a machine's container engine.
 const ENGINE_SOCKETS: [&str; 2] = ["/var/run/docker.sock", "/run/docker.sock"];
-/// The default directory of the socket on which a manager serves Docker's API. Containers should mount the whole
-/// directory, because a mount of only the socket stops working when the daemon restarts.
-const MANAGER_SOCKET_DIRECTORY: &str = "/run/wardroom";
 
 /// Returns the networks that a service joins, with their names in the cluster and the service's settings on each. The
 /// result is sorted by name.
@@ -110,7 +108,7 @@ pub fn resolve_mounts(
         match mount.kind() {
             v1::MountKind::Bind => match resolve_host_path(&mount.source, context) {
                 Ok(path) => {
-                    warn_about_engine_socket(&path, &service.key, location, problems);
+                    warn_about_bind_mount(&path, &service.key, location, problems);
                     mount.source = path;
                 }
                 Err(error) => {
@@ -148,17 +146,19 @@ fn apply_volume_declaration(mount: &mut v1::Mount, volume: &Declaration<v1::Moun
     mount.source = name_in_cluster(&mount.source, volume.name.as_ref(), volume.is_external, stack);
 }
 
-/// Warns if a service mounts the socket of the node's own Docker Engine.
+/// Warns if a service mounts wardroom's own files, or the socket of the node's Docker Engine.
 ///
 /// Such a service, a reverse proxy for example, usually expects to find a Swarm's services through that socket. But the
 /// engine is not in a Swarm. Only the Docker API socket of a wardroom manager shows the cluster's services.
-fn warn_about_engine_socket(path: &str, service_key: &str, location: &SourceLocation, problems: &mut Problems) {
+fn warn_about_bind_mount(path: &str, service_key: &str, location: &SourceLocation, problems: &mut Problems) {
     if ENGINE_SOCKETS.contains(&path) {
         let warning = format!(
             "service {service_key}: {path} is the socket of a single machine's engine, which is not a Swarm and has no \
-             services; to access this cluster, mount {MANAGER_SOCKET_DIRECTORY} on a manager and use \
-             unix://{MANAGER_SOCKET_DIRECTORY}/docker.sock"
+             services; to discover this cluster's services, mount {READ_ONLY_SOCKET_DIR} on a manager and use \
+             unix://{READ_ONLY_SOCKET_DIR}/docker.sock"
         );
+        problems.warn(location, warning);
+    } else if let Some(warning) = mount_warning(service_key, path) {
         problems.warn(location, warning);
     }
 }

@@ -177,7 +177,19 @@ fn a_mounted_socket_of_the_engine_is_reported() {
     let (_, problems) =
         convert_text("services: {a: {image: x, volumes: ['/var/run/docker.sock:/var/run/docker.sock:ro']}}");
     let warnings: Vec<String> = problems.warnings().collect();
-    assert!(warnings.iter().any(|remark| remark.contains("use unix:///run/wardroom/docker.sock")), "{warnings:?}");
+    assert!(warnings.iter().any(|remark| remark.contains("use unix:///run/wardroom/readonly/")), "{warnings:?}");
+}
+
+#[test]
+fn a_mount_that_reaches_other_secrets_is_reported() {
+    let is_reported = |path: &str| {
+        let (_, problems) = convert_text(&format!("services: {{a: {{image: x, volumes: ['{path}:/host:ro']}}}}"));
+        problems.warnings().any(|warning| warning.contains("gives service a access"))
+    };
+    for path in ["/", "/var/run", "/run/wardroom/", "/run/wardroom/docker.sock", "/run/wardroom/files/b", "/var/lib"] {
+        assert!(is_reported(path), "{path}");
+    }
+    assert!(!["/run/wardroom/readonly", "/run/wardroom2", "/var/log"].into_iter().any(is_reported));
 }
 
 #[test]

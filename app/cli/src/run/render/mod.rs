@@ -6,6 +6,7 @@ pub(super) mod reload_pipe;
 mod watch;
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::fs::{DirEntry, File, FileType, Permissions};
 use std::io::Write;
 use std::os::fd::AsRawFd;
@@ -15,6 +16,7 @@ use std::process::ExitStatus;
 use std::time::SystemTime;
 
 use rustix::fs::{AtFlags, CWD, MemfdFlags, Timespec, Timestamps, UTIME_NOW, memfd_create, utimensat};
+use tokio::sync::Notify;
 use wardroom_commands::arguments::{Render, RenderedFile, Run};
 use wardroom_commands::{batch, limited_read};
 use wardroom_keys::normalize_to_utf8;
@@ -136,7 +138,14 @@ fn create_memory_file(contents: &str) -> std::io::Result<File> {
 }
 
 fn parse_jobs(render: &Render) -> Result<Vec<Job>, Report> {
-    render.files.iter().map(|argument| Job::parse(argument, render.on_disk)).collect()
+    let jobs = render.files.iter().map(|argument| Job::parse(argument, render.on_disk));
+    let jobs: Vec<Job> = jobs.collect::<Result<_, _>>()?;
+    let mut files = BTreeSet::new();
+    if let Some(job) = jobs.iter().find(|job| !files.insert(job.rendered_file().file)) {
+        return Err(Report::usage(format!("two templates would write {}", job.file.display()))
+            .hint("give each template its own file, or join the templates"));
+    }
+    Ok(jobs)
 }
 
 /// The owner and the permissions of the output files.
@@ -237,9 +246,10 @@ pub async fn render_from_dir(render: &Render, secrets_dir: &Path) -> Result<(), 
     // Catch signals explicitly, because PID 1 of a container receives only the signals for which it has a handler.
     let mut signals = Signals::catch()?;
     let changes = SecretWatcher::watch(secrets_dir)?;
+    let requests = Notify::new();
     tokio::select! {
-        () = watch::keep_up_to_date(&jobs, &access, secrets_dir, changes) => {}
-        _ = signals.next_fatal() => {}
+        () = watch::keep_up_to_date(&jobs, &access, secrets_dir, changes, &requests) => {}
+        () = signals.until_fatal(|| requests.notify_one()) => {}
     }
     Ok(())
 }

@@ -5,22 +5,32 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use tokio::sync::Notify;
 use wardroom_agent::executor::reload_result::ReloadResult;
 use wardroom_api::Backoff;
 
 use super::reload_pipe::ReloadResultWriter;
 use super::{Access, Failure, Job, expand_template_file, run_pending_commands, write_changed_files};
 use crate::run::note;
-use crate::run::watch_secrets::SecretWatcher;
+use crate::run::watch_secrets::{SecretWatcher, until_deleted};
 
 /// The pauses before a failed template or command is retried.
 pub(super) const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(60));
 
 /// After each change of the secrets, rewrites the output files and runs the command that the user gave for each, such
 /// as a server reload. Failed templates and commands are retried until they succeed. Never returns.
-pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: &Path, mut changes: SecretWatcher) {
+///
+/// `requests` asks for another look at the templates, which are not watched.
+pub(super) async fn keep_up_to_date(
+    jobs: &[Job],
+    access: &Access,
+    secrets_dir: &Path,
+    mut changes: SecretWatcher,
+    requests: &Notify,
+) {
     let mut pipe_to_parent = ReloadResultWriter::from_environment();
     let mut backoff = BACKOFF;
+    let outputs: Vec<PathBuf> = jobs.iter().map(|job| job.rendered_file().file).collect();
     let mut files = OutputFiles { jobs, access, secrets_dir, used_secrets: vec![Vec::new(); jobs.len()] };
     loop {
         let mut failures = files.update();
@@ -55,6 +65,8 @@ pub(super) async fn keep_up_to_date(jobs: &[Job], access: &Access, secrets_dir: 
         // Wait for the next change of the secrets or, after a failure, for the time to retry.
         tokio::select! {
             () = changes.next() => backoff.reset(),
+            () = requests.notified() => backoff.reset(),
+            () = until_deleted(&outputs), if failures.is_empty() => {}
             () = tokio::time::sleep(pause), if !failures.is_empty() => {
                 backoff.record_failure();
             }

@@ -67,11 +67,7 @@ pub async fn run(create: &BackupCreate, session: &mut Session) -> Result<(), Rep
     } else {
         let file = BackupFile::create(path)?;
         let output = &session.output;
-        let show_progress = |bytes| {
-            if output.is_live() {
-                output.progress(&format!("{} written", wardroom_view::format::size(bytes)));
-            }
-        };
+        let show_progress = |bytes| output.progress(&format!("{} written", wardroom_view::format::size(bytes)));
         let written = file.write(&session.client, request, show_progress).await;
         output.end_progress();
         written?

@@ -1,6 +1,6 @@
 //! `wardroom env import`: creates or rotates a secret for each variable of a `.env` file.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use clap::Args;
@@ -175,16 +175,28 @@ fn parse_variables(import: &EnvImport, file: &str, bytes: &[u8], problems: &mut 
         problems.refuse(&entry.location, "this line has no value; use NAME=value, and put multi-line values in quotes");
     }
     check_names_and_sizes(&import.name, &variables, problems);
-    let mut by_lowercase_name = BTreeMap::new();
-    for (name, entry) in &variables {
-        if let Some(other) = by_lowercase_name.insert(name.to_ascii_lowercase(), name) {
-            let text = format!(
-                "{name} and {other} would be the same secret, because names are case-insensitive; remove one \
-                 of them"
-            );
-            problems.refuse(&entry.location, text);
+    merge_spellings(variables, problems)
+}
+
+/// Names are case-insensitive, so `http_proxy` and `HTTP_PROXY` are one secret. It gets the name in lower case, for
+/// which `run --env-prefix` sets both variables.
+fn merge_spellings(mut variables: Vec<Variable>, problems: &mut Problems) -> Vec<Variable> {
+    let mut by_lowercase_name: BTreeMap<String, &Variable> = BTreeMap::new();
+    let mut dropped = BTreeSet::new();
+    for variable @ (name, entry) in &variables {
+        let Some((other, other_entry)) = by_lowercase_name.insert(name.to_ascii_lowercase(), variable) else {
+            continue;
+        };
+        let (uppercase, kept) = (name.min(other), name.max(other));
+        if entry.value == other_entry.value && *uppercase == name.to_ascii_uppercase() {
+            problems.warn(&entry.location, format!("{uppercase} has the same value as {kept}, so they are one secret"));
+            dropped.insert(uppercase.clone());
+        } else {
+            let cause = "because names are case-insensitive; remove one of them";
+            problems.refuse(&entry.location, format!("{name} and {other} would be the same secret, {cause}"));
         }
     }
+    variables.retain(|(name, _)| !dropped.contains(name));
     variables
 }
 

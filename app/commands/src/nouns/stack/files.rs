@@ -12,6 +12,7 @@ use wardroom_spec::config_name::CONFIG_PREFIX;
 use zeroize::Zeroizing;
 
 use super::compare;
+use crate::connection::endpoint::environment_text;
 use crate::input::Input;
 use crate::input::{config_data, secret_value};
 use crate::limited_read;
@@ -39,7 +40,7 @@ impl LoadedFiles {
         let context = DeployContext {
             stack: name,
             directory: &self.directory.to_string_lossy(),
-            lookup_variable: &environment_variable,
+            lookup_variable: &environment_text,
             read_env_file: &|path| read_env_file(&self.directory, path),
         };
         Ok(convert_to_stack(&read_compose(tree, problems), &context, problems))
@@ -70,7 +71,7 @@ pub fn load(paths: &[PathBuf], variables: Variables, input: &Input) -> Result<(L
         trees.push(if variables == Variables::Keep {
             tree
         } else {
-            interpolate(tree, &environment_variable, &mut problems)
+            interpolate(tree, &environment_text, &mut problems)
         });
     }
 
@@ -119,7 +120,7 @@ fn is_file_descriptor(path: &Path) -> bool {
 /// `directory`.
 fn resolve_path(directory: &Path, path: &str) -> PathBuf {
     if let Some(path_in_home) = path.strip_prefix("~/")
-        && let Some(home) = environment_variable("HOME")
+        && let Some(home) = environment_text("HOME")
     {
         return Path::new(&home).join(path_in_home);
     }
@@ -134,11 +135,6 @@ fn read_env_file(directory: &Path, path: &str) -> Result<Vec<u8>, EnvFileError> 
     }
     // Move the content out of the buffer, which is wiped when it is dropped.
     Ok(std::mem::take(&mut *bytes))
-}
-
-/// Reads an environment variable of the caller. A value that is not valid UTF-8 counts as not set.
-fn environment_variable(name: &str) -> Option<String> {
-    std::env::var(name).ok()
 }
 
 pub fn note_warnings(problems: &Problems, output: &Output) {
@@ -239,7 +235,7 @@ mod tests {
             assert_eq!(base_directory(Some(&first.into())).unwrap(), expected, "{first}");
         }
         assert_eq!(resolve_path(Path::new("/srv"), "~pw"), Path::new("/srv/~pw"));
-        if let Some(home) = environment_variable("HOME") {
+        if let Some(home) = environment_text("HOME") {
             assert_eq!(resolve_path(Path::new("/srv"), "~/pw"), Path::new(&home).join("pw"));
         }
     }

@@ -125,8 +125,10 @@ async fn wait_for_rotation(
     let show = |view: &ClusterView, _: &Verdict| {
         let previous = std::mem::replace(&mut progress, RenewalProgress::of(view));
         // A terminal's progress line is erased when the rotation stalls, so it is always drawn again.
-        if !ca.quiet && (progress != previous || output.is_live()) {
+        if !ca.quiet && output.is_live() {
             output.progress(&progress.text());
+        } else if !ca.quiet && progress != previous {
+            output.info(&progress.text());
         }
     };
     let verdict = wait_without_deadline(&Change::Root, response.index, ROOT_COMMAND, session, show).await?;

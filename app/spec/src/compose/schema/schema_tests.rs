@@ -64,7 +64,7 @@ fn environment_keeps_variables_of_the_caller() {
     assert_eq!(service.env_files[0].value, "a.env");
     let service = web("environment: {A: 1.0, B: 0x10, C: '1.0', D: x}");
     let values: Vec<_> = service.environment.values().map(|at| at.value.as_deref().unwrap_or_default()).collect();
-    assert_eq!(values, ["1", "16", "1.0", "x"], "numbers without quotes become those of Docker");
+    assert_eq!(values, ["1.0", "0x10", "1.0", "x"], "numbers keep their text");
     assert_refused("environment: ['=x']", "a variable name cannot contain =");
     assert_refused("environment: text", "must be a map or a list of KEY=value");
 }
