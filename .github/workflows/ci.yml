@@ -52,6 +52,7 @@ jobs:
         run: .ci/cargo-deny check advisories
       - run: .ci/release
       - name: Attest that this workflow has built the files
+        if: ${{ !github.event.repository.private }} # those need GitHub Enterprise Cloud
         uses: actions/attest-build-provenance@v4
         with:
           subject-path: target/release-files/*
