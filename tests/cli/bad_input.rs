@@ -225,7 +225,7 @@ fn a_generated_value_is_removed_from_a_terminal_only_after_a_question() {
 fn a_rotation_without_a_value_asks_for_one_only_on_a_terminal() {
     let demo = Demo::reused(&binary());
     demo.line("secret create --generate 32 asked").ok();
-    demo.line("secret rotate asked --yes").refused(2, &["--generate N"]);
+    demo.line("secret rotate asked --yes").refused(2, &["--generate 32"]);
     let arguments = ["--host", &demo.host(), "secret", "rotate", "asked", "--yes"];
     let mut terminal = Terminal::open(&binary(), &arguments, &[], 24, 80);
     for prompt in ["Value (hidden):", "Enter it again:"] {

@@ -114,14 +114,14 @@ fn each_kind_of_object_has_a_next_step_that_works() {
     site.line("rotation cancel db").refused(7, &["`wardroom secret rollback db`"]);
     site.line("rotation resume db").refused(7, &["`wardroom secret rotate db`"]);
     site.line("secret rm db@1").refused(3, &["`wardroom secret revoke db@1`"]);
-    site.line("operator add ada --role viewer").refused(7, &["`wardroom operator renew ada --role operator`"]);
+    site.line("operator add ada --role viewer").refused(7, &["`wardroom operator renew ada`"]);
     let misplaced = site.line("service create --plan worker --secret db").err;
     assert!(misplaced.contains("--secret comes after the image"), "{misplaced}");
     let refused = site.line("backup create --passphrase-file hunter2 b.age");
     assert!(refused.code == 1 && !refused.err.contains("hunter2"), "{}", refused.err);
     site.points_to("secret revoke db web --yes", 2, "service update --secret-rm NAME SERVICE");
     site.points_to("service update --secret-add web db", 3, "service update --secret-add db SERVICE");
-    site.line("secret revoke db:1 --yes").refused(3, &["did you mean db@1?"]);
+    site.line("secret revoke db:1 --yes").refused(3, &["a version as db@1,"]);
     site.line("stack rm data.txt").refused(2, &["not its file"]);
     site.line("render /dev/shm/none.conf:/etc/app.tmpl").refused(2, &["the template comes first"]);
     site.line("service update web --secret-add source=tls,target=db").refused(2, &["also give --secret-rm"]);

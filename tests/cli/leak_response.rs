@@ -70,9 +70,10 @@ fn the_next_step_of_a_current_value_says_what_to_add() {
     let output = demo.line("secret exposure db").ok();
     let (_, next) = output.split_once("Next: wardroom ").expect(&output);
     let (command, advice) = next.split_once('\n').unwrap();
-    assert!(advice.lines().next().unwrap().contains("--generate 32"), "{output}");
+    assert!(advice.contains("a FILE") && !advice.contains("--generate"), "the value was typed: {output}");
     demo.line(&format!("{command} --generate 32 --yes")).ok();
-    assert!(!demo.line("secret exposure db@1").ok().contains("Add the new value"));
+    assert!(!demo.line("secret exposure db@1").ok().contains("add the new value"));
+    assert!(demo.line("secret exposure db").ok().contains("--generate 32"));
 }
 
 #[test]

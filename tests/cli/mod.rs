@@ -11,6 +11,7 @@ mod plan_exit_codes;
 mod plans;
 mod rotation;
 mod service;
+mod slips;
 mod stack;
 mod swarm_commands;
 mod why;

@@ -114,6 +114,7 @@ fn a_rotation_can_be_paused_resumed_and_cancelled() {
     let output: CommandOutput = rotate.wait_with_output().unwrap().into();
     output.refused(1, &["is paused", "wardroom rotation resume db", "wardroom rotation cancel db"]);
     assert_eq!(listed(&demo)[0]["paused"], true);
+    assert!(demo.line("status").ok().contains(" rotation resume db)"));
     demo.run(&["rotation", "resume", "db"]).ok();
     assert_eq!(listed(&demo)[0]["paused"], false);
     demo.run(&["rotation", "cancel", "db"]).ok();

@@ -3,6 +3,7 @@
 mod alerts;
 mod backups;
 mod findings;
+mod fixes;
 mod prometheus;
 
 use std::path::Path;

@@ -1,7 +1,7 @@
 //! Adds the options that selected the cluster, such as `--context prod`, to the command lines that hints and notes
 //! suggest. A suggested command then runs on the same cluster as the command that printed it.
 
-use std::borrow::Cow;
+pub use wardroom_view::advice::quoted;
 
 use crate::arguments::Selection;
 use crate::command::Command;
@@ -111,15 +111,6 @@ fn can_precede_command(text: &str) -> bool {
 /// Returns the text after the last semicolon or line break.
 fn last_clause(text: &str) -> &str {
     text.rsplit([';', '\n']).next().unwrap_or_default()
-}
-
-/// Quotes an argument for a shell, unless it contains only characters that are safe without quotes.
-pub fn quoted(argument: &str) -> Cow<'_, str> {
-    let is_safe = argument.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_=,.:/@%+".contains(&byte));
-    if is_safe && !argument.is_empty() {
-        return Cow::Borrowed(argument);
-    }
-    shlex::try_quote(argument).unwrap_or_default()
 }
 
 #[cfg(test)]

@@ -74,11 +74,11 @@ fn change_existing_hint(kind: ObjectKind, name: &str, context: &HintContext) -> 
         ),
         ObjectKind::Context => format!("switch to it with `wardroom context use {name}`"),
         ObjectKind::Operator => format!(
-            "see its access with `wardroom operator inspect {name}`; `wardroom operator renew {name} --role operator` \
-             replaces its certificate with one for that role"
+            "see its access with `wardroom operator inspect {name}`; `wardroom operator renew {name}` replaces its \
+             certificate"
         ),
         ObjectKind::Source => {
-            format!("add --replace to replace its credentials or its CA, which keeps its secrets; {list} shows it")
+            format!("add --replace to replace its credentials, or to destroy and replace its CA; {list} shows it")
         }
         ObjectKind::Receiver => format!("add --replace to change it; {list} shows it"),
         ObjectKind::Stack | ObjectKind::Node | ObjectKind::Rotation => format!("see the existing one with {list}"),
@@ -130,7 +130,11 @@ fn version_suffix_hint(kind: ObjectKind, name: &str, names: &[String]) -> Option
 
     let number: u32 = version.trim_start_matches('v').parse().ok()?;
     let suggestion = if base_exists { base_name } else { similar_name(base_name, names)? };
-    Some(format!("did you mean {suggestion}@{number}? {}", list_versions_hint(kind, suggestion)))
+    Some(format!(
+        "`revoke`, `exposure` and grants name a version as {suggestion}@{number}, and other commands take only \
+         {suggestion}; {}",
+        list_versions_hint(kind, suggestion)
+    ))
 }
 
 /// Returns the existing name that the user probably meant by `typed`. It is either spelled similarly, or has a stack or
@@ -232,7 +236,7 @@ mod tests {
         assert!(missing("key").starts_with("did you mean shop_key?"));
         assert!(missing("db_password@1").starts_with("this command does not take a version"));
         for name in ["db_password:1", "db_password#1", "db_password:v1", "db_password_v1", "db_pasword@1"] {
-            assert!(missing(name).starts_with("did you mean db_password@1?"), "{name}: {}", missing(name));
+            assert!(missing(name).contains("a version as db_password@1,"), "{name}: {}", missing(name));
         }
         assert!(missing("a b").ends_with("`wardroom secret create NAME -`"));
     }

@@ -186,6 +186,31 @@ pub fn longest_watch_ms(monitor_ms: u64) -> u64 {
     monitor_ms.saturating_mul(2).saturating_add(10_000)
 }
 
+/// The directory of the daemon's read-only socket, which containers may mount.
+pub const READ_ONLY_SOCKET_DIR: &str = "/run/wardroom/readonly";
+
+/// Returns a warning if a bind mount of `source` reaches the daemon's sockets, its state or the files of other tasks.
+pub fn mount_warning(service: &str, source: &str) -> Option<String> {
+    let path = Path::new(source);
+    let path = path.strip_prefix("/var/run").map_or(path.to_owned(), |rest| Path::new("/run").join(rest));
+    let reaches = |private: &str| path.starts_with(private) || Path::new(private).starts_with(&path);
+    let exposed = if !path.is_absolute() {
+        return None;
+    } else if ["/run/wardroom/wardroom.sock", "/run/wardroom/docker.sock"].into_iter().any(reaches) {
+        "wardroom's admin socket, and so to every secret"
+    } else if ["/run/wardroom/secrets", "/run/wardroom/files"].into_iter().any(reaches) {
+        "the secret files of other services"
+    } else if reaches("/var/lib/wardroom") {
+        "wardroom's keys and data"
+    } else {
+        return None;
+    };
+    Some(format!(
+        "the mount of {source} gives service {service} access to {exposed}; mount only what it needs, such as \
+         {READ_ONLY_SOCKET_DIR} to discover services"
+    ))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -117,8 +117,11 @@ pub(crate) fn new_value_warnings(
         && !has_expiry_date
         && ForeignCertificate::from_value(value.expose()).is_none()
     {
-        let problem =
-            format!("has no expiry date, but v{current} had one; to get an expiry warning, set a date with --expires");
+        let problem = if state.value_expiry(&secret.id, current).is_some_and(|expiry| !expiry.names.is_empty()) {
+            format!("has no certificate, but v{current} had one; a server needs it together with the key")
+        } else {
+            format!("has no expiry date, but v{current} had one; to get an expiry warning, set a date with --expires")
+        };
         texts.push(ValueCheck::Problem(&problem).to_string());
     }
     texts

@@ -238,7 +238,7 @@ fn join_token_expiry(view: &ClusterView, role: Role) -> Option<DueItem> {
         renewal: Renewal::Manual,
         description: "the join token expires".to_owned(),
         short_description: None,
-        command: format!("wardroom swarm join-token --rotate {role_name}"),
+        command: format!("wardroom swarm join-token --rotate --ttl 24h {role_name}"),
         about: About::Keys,
         operator_id: None,
     })

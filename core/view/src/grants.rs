@@ -73,3 +73,11 @@ pub(crate) fn is_file_of(grant: &Grant, file: &SecretFile) -> bool {
 pub fn is_verified_in_all_tasks(view: &ClusterView, tasks: &[&Task], grant: &Grant, version: u32) -> bool {
     !tasks.is_empty() && count_verified_tasks(view, tasks, grant, version) == tasks.len()
 }
+
+/// The name of a service that would lose its file if this version were revoked.
+pub(crate) fn service_that_pins<'a>(view: &'a ClusterView, secret_id: &str, version: u32) -> Option<&'a str> {
+    let mut specs = view.services.values().flat_map(|service| &service.spec);
+    let spec =
+        specs.find(|spec| spec.grants.iter().any(|grant| grant.secret_id == secret_id && grant.pinned == version));
+    spec.filter(|_| crate::Capabilities::of(view).runs_rotations).map(|spec| spec.name.as_str())
+}

@@ -4,6 +4,7 @@
 
 mod about;
 pub mod access;
+pub mod advice;
 pub mod alerts;
 pub mod attention;
 pub mod backups;

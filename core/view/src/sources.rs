@@ -85,7 +85,10 @@ impl<'a> Source<'a> {
     }
 
     pub fn replace_credentials_command(&self) -> String {
-        format!("wardroom source add --replace {} {}", self.name(), self.kind())
+        // Without the address, the caller's environment could select another store.
+        let endpoint = format!(" --endpoint {}", shlex::try_quote(self.address()).unwrap_or_default());
+        let endpoint = if self.needs_credentials() && !self.address().is_empty() { endpoint.as_str() } else { "" };
+        format!("wardroom source add --replace {} {}", self.name(), self.kind()) + endpoint
     }
 
     pub fn name(&self) -> &'a str {

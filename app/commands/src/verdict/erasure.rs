@@ -244,7 +244,7 @@ impl<'a> Revocation<'a> {
         if !is_in_progress {
             // All that can remain is a copy whose erasure no worker will confirm, or another version with the same
             // value. Waiting won't remove either, so we fail right away.
-            return (!self.remaining.is_complete()).then(|| Verdict::failed(self.error(capabilities)));
+            return (!self.remaining.is_complete()).then(|| Verdict::failed(self.error(inputs.view)));
         }
 
         let mut awaited_copies = Copies::find(view, self.secret_id, self.version).pending.into_iter();
@@ -256,7 +256,7 @@ impl<'a> Revocation<'a> {
             count => format!("waiting for {} of its erasure", format::count(count, "confirmation")),
         };
         let timeout = if waits_for_docker { CONTAINER_STOP_TIMEOUT } else { DEFAULT_STALL_TIMEOUT };
-        Some(Verdict::waiting(inputs, text, timeout, || self.error(capabilities)))
+        Some(Verdict::waiting(inputs, text, timeout, || self.error(inputs.view)))
     }
 
     /// Returns Docker's reason why a container still has the value, as `: REASON`, or an empty text if it gave none.
@@ -274,7 +274,8 @@ impl<'a> Revocation<'a> {
     }
 
     /// Returns the error for an incomplete erasure, which lists everywhere that the value may still exist.
-    fn error(&self, capabilities: Capabilities) -> Report {
+    fn error(&self, view: &ClusterView) -> Report {
+        let capabilities = Capabilities::of(view);
         let ErasureStatus { stored_versions: stored, pending_locations: pending, lost_locations: lost, .. } =
             &self.remaining;
         let reference = self.reference();
@@ -312,7 +313,8 @@ impl<'a> Revocation<'a> {
         }
         if !stored.is_empty() {
             let lead_in = format!("{revoked}, but the same value is still stored in");
-            reports.push(leftovers::still_stored_error(&lead_in, self.name, stored));
+            let current = view.secrets.get(self.secret_id).map_or(0, |secret| secret.current);
+            reports.push(leftovers::still_stored_error(&lead_in, self.name, current, stored));
         }
         Report::combine(reports)
     }

@@ -37,9 +37,15 @@ pub fn lost_copies_error(achieved: &str, reference: &str, locations: &BTreeSet<S
 
 /// Returns the error for versions of the secret `name` that still store a value which should be gone. The message is
 /// `lead_in` followed by the versions.
-pub fn still_stored_error(lead_in: &str, name: &str, versions: &BTreeSet<u32>) -> Report {
-    let commands: Vec<String> =
-        versions.iter().map(|number| format!("`wardroom secret revoke {name}@{number}`")).collect();
+pub fn still_stored_error(lead_in: &str, name: &str, current: u32, versions: &BTreeSet<u32>) -> Report {
+    // Revoking the current version would take the file away from every task.
+    let command = |&number: &u32| {
+        if number == current {
+            return format!("`wardroom secret rotate --erase-old {name}`");
+        }
+        format!("`wardroom secret revoke {name}@{number}`")
+    };
+    let commands: Vec<String> = versions.iter().map(command).collect();
     Report::failure(format!("{lead_in} {}", secrets::version_names(versions.iter().copied())))
         .hint(format!("erase it with {}", commands.join(" and ")))
 }
@@ -100,16 +106,18 @@ pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, se
         files_in_use.into_iter().partition(|file| remains::can_restart_readers(inputs.view, file));
     let tasks: BTreeSet<String> =
         restartable.iter().map(|file| format::with_hostnames(inputs.view, &file.task_name)).collect();
+    let has_other_value = inputs.view.secrets.get(secret_id).is_some_and(|secret| secret.current != 0);
     if !tasks.is_empty() {
         let tasks = copies::abbreviated_list(&Vec::from_iter(tasks));
         verdict.note(NoteLevel::Warning, format!("restart the running programs that have read the value: {tasks}"));
-        verdict.note(NoteLevel::Info, "`wardroom service update --force SERVICE` restarts those of a service");
+        let condition = if has_other_value { "" } else { ", but new tasks wait until the secret has a value" };
+        let text = format!("`wardroom service update --force SERVICE` restarts those of a service{condition}");
+        verdict.note(NoteLevel::Info, text);
     }
 
     let programs: BTreeSet<String> = others.iter().map(|file| remains::describe_readers(inputs.view, file)).collect();
     if !programs.is_empty() {
         let programs = copies::abbreviated_list(&Vec::from_iter(programs));
-        let has_other_value = inputs.view.secrets.get(secret_id).is_some_and(|secret| secret.current != 0);
         let action = remains::action_for_host_programs(has_other_value);
         verdict.note(NoteLevel::Warning, format!("{action} the programs that may still have the value: {programs}"));
     }

@@ -63,7 +63,7 @@ fn long_names_that_differ_at_their_ends_look_different() {
 #[test]
 fn a_member_sees_which_secrets_the_team_owns() {
     let mut view = super::teams::with_teams();
-    view.caller = Some(Caller { name: "ben".into(), operator_id: "o-ben".into() });
+    view.caller = Some(Caller { name: "ben".into(), operator_id: "o-ben".into(), ..Caller::default() });
     showing(view, ScreenId::Secrets).shows("bold: team pay owns it");
 }
 

@@ -258,7 +258,12 @@ fn secrets_that_a_summary_leaves_out_are_read_page_by_page() {
     play.send(Msg::Tick);
     let page = |play: &mut Play, numbers: std::ops::Range<usize>, next: &str| {
         let objects = numbers.map(secret).collect();
-        play.respond(Ok(Response::Listed(ListResponse { index: 7, objects, next: next.into(), left_out: None })));
+        play.respond(Ok(Response::Listed(ListResponse {
+            index: 7,
+            objects,
+            next: next.into(),
+            ..ListResponse::default()
+        })));
     };
     page(&mut play, 0..15, "secret_14");
     play.shows("16 of 40 loaded");

@@ -20,7 +20,7 @@ pub(super) fn with_teams() -> ClusterView {
 fn as_ben(keys: &str) -> Play {
     let mut play = sized((80, 24), "");
     play.show(with_teams());
-    play.model.cluster.caller = Some(Caller { name: "ben".into(), operator_id: "o-ben".into() });
+    play.model.cluster.caller = Some(Caller { name: "ben".into(), operator_id: "o-ben".into(), ..Caller::default() });
     play.keys(keys);
     play
 }

@@ -1,7 +1,7 @@
 //! Predicts the harm that a new secret value can do, for wardroom's services and for those of a Docker Swarm.
 
-use crate::host_files::short_unit_name;
-use crate::v1::{Executor, Grant, MountKind, OnChange, Plan, Reload, RestartCondition, RollOrder, ServiceSpec};
+use crate::host_files::{mount_warning, short_unit_name};
+use crate::v1::{Executor, Grant, Mount, MountKind, OnChange, Plan, Reload, RestartCondition, RollOrder, ServiceSpec};
 use crate::{MAY_FAIL, OUTAGE, TAKE_OVER_LABEL};
 
 impl ServiceSpec {
@@ -34,7 +34,15 @@ impl ServiceSpec {
         let is_named = |unit: &str| named.iter().flatten().any(|other| short_unit_name(other) == short_unit_name(unit));
         let dropped = old.reload_hook().into_iter().flat_map(Reload::restarted_units).filter(|unit| !is_named(unit));
         let warn = |unit| format!("unit {unit}{OUTAGE}the hook leaves it out; to keep it, add --restart-unit {unit}");
-        dropped.map(warn).chain(self.lockout_warning(old)).chain(self.lost_file_warning(old)).collect()
+        let new_mounts = self.mount_warnings().filter(|new| old.mount_warnings().all(|old| old.1 != new.1));
+        let warnings = dropped.map(warn).chain(self.lockout_warning(old)).chain(self.lost_file_warning(old));
+        warnings.chain(new_mounts.map(|(_, warning)| warning)).collect()
+    }
+
+    /// The mounts that give the service more than its grants, each with a warning.
+    pub fn mount_warnings(&self) -> impl Iterator<Item = (&Mount, String)> {
+        let mounts = self.run.iter().flat_map(|run| &run.mounts).filter(|mount| mount.kind() == MountKind::Bind);
+        mounts.filter_map(|mount| Some((mount, mount_warning(&self.name, &mount.source)?)))
     }
 
     fn lost_file_warning(&self, old: &Self) -> Option<String> {
@@ -122,7 +130,7 @@ mod tests {
 
     use super::*;
     use crate::v1::reload::How;
-    use crate::v1::{Mount, RollSettings, RunSpec};
+    use crate::v1::{RollSettings, RunSpec};
 
     #[test]
     fn a_service_is_down_if_all_its_copies_stop_together() {

@@ -350,6 +350,7 @@ fn convert_secret(docker: &EngineObjects, secret: &VersionedSecret) -> Secret {
         template_driver: templating.name,
         driver: current_spec.map(|spec| spec.driver.name.clone()).unwrap_or_default(),
         current: current_number,
+        is_synced: secret.owner().is_some(),
         versions: versions.collect(),
         created_at_ms: creation_times.min().unwrap_or(0),
         updated_at_ms: update_times.max().unwrap_or(0),

@@ -136,9 +136,13 @@ impl Control for ControlHandler {
         }
         let Context { replica, time, .. } = &self.context;
         let caller = Caller::from_request(&request);
-        let objects = replica
-            .read(|state| list::list(state, Member::for_caller(state, &caller), request.get_ref(), time.now_ms(state)));
-        Ok(objects?.into())
+        let mut objects = replica.read(|state| {
+            list::list(state, Member::for_caller(state, &caller), request.get_ref(), time.now_ms(state))
+        })?;
+        if request.get_ref().kind() == v1::Kind::Cluster {
+            objects.answer.caller = replica.read(|state| teams::hidden::describe_caller(state, &caller));
+        }
+        Ok(objects.into())
     }
 
     async fn watch(&self, request: Request<v1::WatchRequest>) -> Result<Response<Self::WatchStream>, Status> {

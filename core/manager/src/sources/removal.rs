@@ -15,7 +15,7 @@ pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failur
     let name = context.replica.read(|state| state.secret_name(id).to_owned());
     if let Some((version, text)) = context.replica.read(|state| open_leak(state, id)) {
         return Err(Failure::precondition(format!(
-            "{name} v{version} may still work: {text} Then run `wardroom secret write-off {name}`"
+            "{name} v{version} may still work: {text} Then an admin runs `wardroom secret write-off {name}@{version}`"
         )));
     }
     let credentials: Vec<CredentialKey> = context.replica.read(|state| {
@@ -41,8 +41,8 @@ pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failur
             if let Some(reason) = lasting_use(context, id, version, &[]).await {
                 let text = describe_use(&reason, &name, version, key.kind).text;
                 return Err(Failure::precondition(format!(
-                    "{name} v{version} is also a credential of another secret, and {text}; once nothing uses it, run \
-                     `wardroom secret write-off {name}@{version}`"
+                    "{name} v{version} is also a credential of another secret, and {text}; once nothing uses it, an \
+                     admin runs `wardroom secret write-off {name}@{version}`"
                 )));
             }
         }

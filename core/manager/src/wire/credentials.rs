@@ -74,7 +74,7 @@ pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind)
             credential_use(ByPerson, format!("{service} pins it"), &format!("service inspect {service}"))
         }
         Use::PreviousPin { service } => {
-            let text = format!("a rollback of {service} would return to it");
+            let text = format!("a rollback of {service} would return to it, until its tasks are restarted");
             credential_use(ByPerson, text, &format!("service update --force {service}"))
         }
         Use::NodeDown { hostname } => {

@@ -81,6 +81,7 @@ pub(crate) fn secret_basics_to_proto(secret: &Secret) -> v1::Secret {
         name: secret.name.as_str().to_owned(),
         current: secret.current.unwrap_or(0),
         versions: versions_to_proto(secret),
+        is_synced: false,
         template_driver: template_driver(secret.template).to_owned(),
         schedule: secret.schedule.as_deref().map(schedule_to_proto),
         schedule_error,

@@ -135,7 +135,7 @@ async fn a_wrong_token_is_refused_with_a_reason_and_recorded() {
     assert_eq!(refused(&pin, &old_text).await, (Code::InvalidArgument, unknown.into()), "rotated");
     let (code, expected_text) = refused(&pin, &text).await;
     assert_eq!(code, Code::FailedPrecondition);
-    assert!(expected_text.starts_with("this worker join token has expired; ask a manager"), "{expected_text}");
+    assert!(expected_text.starts_with("this worker join token has expired; an admin"), "{expected_text}");
 
     let other = Root::create("othercluster", &SystemClock, &OsRandom).unwrap();
     let others = JoinToken::create(other.certificate_der(), &OsRandom).text();

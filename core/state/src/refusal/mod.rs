@@ -210,14 +210,14 @@ refusals! {
         )]
         BeingRetired { secret: String, version: u32 },
         #[error(
-            "version {version} of secret '{secret}' is not retired yet; wait for its retire hook, or remove the hook \
-             with `wardroom secret update --retire-off {secret}`"
+            "version {version} of secret '{secret}' is not retired yet; wait for its retire hook, or have an admin \
+             remove it with `wardroom secret update --retire-off {secret}`"
         )]
         NotRetired { secret: String, version: u32 },
         #[error(
             "the key in version {version} of secret '{secret}' is not retired, and may still work at its provider; to \
-             retire it, run `wardroom secret revoke {secret}`, or to keep it working, run `wardroom secret update \
-             --retire-off {secret}`"
+             retire it, run `wardroom secret revoke {secret}`, or to keep it working, an admin runs `wardroom secret \
+             update --retire-off {secret}`"
         )]
         KeyStillWorks { secret: String, version: u32 },
         #[error(
@@ -232,7 +232,7 @@ refusals! {
         AccountDisabled { secret: String, version: u32 },
         #[error(
             "Docker Swarm service {service} was last reported to use secret '{secret}'; to remove the secret anyway, \
-             first run `wardroom secret write-off {secret}`"
+             an admin first runs `wardroom secret write-off {secret}`"
         )]
         SecretInSwarm { secret: String, service: String },
         #[error("service {service} does not have a previous spec")]
@@ -259,13 +259,13 @@ refusals! {
                  receipts")]
         RotationUnproven { secret: String, verified: u32, tasks: u32 },
         #[error(
-            "this {role} join token has expired; ask a manager for a new one with `wardroom swarm join-token --rotate \
-             {role}`"
+            "this {role} join token has expired; an admin gets a new one with `wardroom swarm join-token --rotate \
+             --ttl 1h {role}`"
         )]
         TokenExpired { role: Role },
         #[error(
-            "this {role} join token allowed {max_uses} {} and is used up; ask a manager for a new one with \
-             `wardroom swarm join-token --rotate {role}`",
+            "this {role} join token allowed {max_uses} {} and is used up; an admin gets a new one with \
+             `wardroom swarm join-token --rotate --max-uses {max_uses} {role}`",
             plural(*.max_uses, "join")
         )]
         TokenUsedUp { role: Role, max_uses: u32 },

@@ -128,7 +128,7 @@ fn report_future_certificates(view: &ClusterView, now_ms: i64, findings: &mut Fi
     for operator in view.operators.values().filter(|operator| operator.certificate_not_before_ms > now_ms) {
         let name = &operator.name;
         let what = format!("the certificate of {} {name} is not valid yet", members::operator_role_label(operator));
-        let fix = "if the clocks are correct, remove the operator and add them again";
+        let fix = "if the clocks are correct, renew it with `wardroom operator renew`";
         findings
             .add(Severity::Warning, Check::FutureCertificate.finding_name(name), what, About::Operators)
             .why(format!("{CAUSE}; {fix}"))
@@ -164,7 +164,7 @@ fn report_old_roots(view: &ClusterView, cluster: &Cluster, now_ms: i64, findings
         let what = format!("{operators} still using a root CA that was replaced {age} ago");
         findings
             .add(Severity::Warning, Check::OldRoot, what, About::Operators)
-            .why("add the operators again to issue new certificates")
+            .why("`wardroom operator renew NAME` issues a new certificate")
             .command("wardroom operator ls");
         return;
     }
@@ -188,7 +188,7 @@ fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) 
             findings
                 .add(Severity::Warning, Check::JoinToken.finding_name("manager"), what, About::ALL_NODES)
                 .why("rotate it")
-                .command("wardroom swarm join-token --rotate manager");
+                .command("wardroom swarm join-token --rotate --ttl 24h manager");
         }
     }
 
@@ -199,7 +199,7 @@ fn report_join_tokens(view: &ClusterView, now_ms: i64, findings: &mut Findings) 
         let what = format!("the worker join token has been used {} times and has no usage limit", token.uses);
         findings
             .add(Severity::Notice, Check::JoinToken.finding_name("worker"), what, About::ALL_NODES)
-            .command("wardroom swarm join-token --rotate worker");
+            .command("wardroom swarm join-token --rotate --ttl 24h worker");
     }
 }
 
@@ -254,7 +254,8 @@ fn report_manager_keys(view: &ClusterView, now_ms: i64, manager: &ManagerKeyInfo
         findings.add(Severity::Warning, Check::UnlockKey.finding_name(name), what, About::Keys)
     } else if is_dek_overdue {
         let what = format!("the disk key of {name} is {} old", time::age(now_ms, manager.dek_created_at_ms()));
-        findings.add(Severity::Warning, Check::ManagerKeys.finding_name(name), what, About::Keys).why("rotate it")
+        let finding = findings.add(Severity::Warning, Check::ManagerKeys.finding_name(name), what, About::Keys);
+        return finding.why("rotate it").command("wardroom swarm dek --rotate");
     } else if manager.live_status().is_some_and(|status| keys::memory_protection(status) == "plain") {
         let what = format!("the keys of {name} are in memory that may be swapped to disk");
         findings.add(Severity::Notice, Check::ManagerKeys.finding_name(name), what, About::Keys)

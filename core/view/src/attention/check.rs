@@ -159,6 +159,7 @@ checks! {
     OutsideNetworks "outside-networks" Leader "there is no activity from outside the configured networks";
     ExposedValue "exposed-value" Leader "no password or key was found in a service variable or a config";
     SameValue "same-value" Leader "no two environments share a password or key";
+    Mount "mount" Wardroom "no service mounts wardroom's admin sockets or files";
     FormerOperator "former-operator" Leader "no removed operator had access to a current value";
     UnreadGrant "unread-grant" Monitored "no service has left a secret unread for a day" {
         Advice "services have secrets that they have not read" "status" About::ALL_SERVICES;

@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::v1::FileRecord;
-use wardroom_api::{ClusterView, VersionScope};
+use wardroom_api::v1::{FileRecord, Secret};
+use wardroom_api::{CONFIG, ClusterView, VersionScope};
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::{self, Copies};
@@ -35,7 +35,10 @@ fn report_removed_machines(view: &ClusterView, findings: &mut Findings) {
                 what,
                 About::ALL_NODES,
             )
-            .why(format!("no erasure was confirmed for {}; erase that data, or rotate the secrets", machine.location))
+            .why(format!(
+                "no erasure was confirmed for {}; write it off once you have erased that data, or rotated the secrets",
+                machine.location
+            ))
             .command(format!("wardroom secret write-off --node {hostname}"));
     }
 }
@@ -93,7 +96,8 @@ fn report_unconfirmed_copies(view: &ClusterView, findings: &mut Findings) {
 /// stop waiting for a confirmation.
 fn fix_command(view: &ClusterView, secret_id: &str, name: &str, copies: &[&FileRecord]) -> String {
     match view.secrets.get(secret_id) {
-        Some(secret) if copies.iter().any(|copy| copy.version == secret.current) => {
+        // The text of a config or a template is not what has leaked.
+        Some(secret) if copies.iter().any(|copy| copy.version == secret.current) && is_plain_secret(secret) => {
             format!("wardroom secret rotate --erase-old {name}")
         }
         Some(secret) if secret.current > 0 => {
@@ -104,6 +108,10 @@ fn fix_command(view: &ClusterView, secret_id: &str, name: &str, copies: &[&FileR
         }
         _ => format!("wardroom secret write-off {name}"),
     }
+}
+
+fn is_plain_secret(secret: &Secret) -> bool {
+    secret.template_driver.is_empty() && !secret.name.starts_with(CONFIG)
 }
 
 /// Whether an operator must deal with this copy of a value, because no machine can confirm that it was erased.
@@ -118,7 +126,7 @@ fn is_unwanted_and_unconfirmable(view: &ClusterView, copy: &FileRecord) -> bool 
 
 #[cfg(test)]
 mod tests {
-    use wardroom_api::v1::{Secret, VersionState};
+    use wardroom_api::v1::VersionState;
 
     use super::*;
     use crate::attention::visible_findings;

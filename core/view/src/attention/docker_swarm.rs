@@ -61,7 +61,8 @@ fn report_outdated_versions(
         }
         let usage = format!("service {service_name} uses {name} v{number}");
         let finding_name = Check::EarlierValue.finding_name(format!("{service_name}/{name}/v{number}"));
-        let about = About::Service(service.id.clone());
+        let about =
+            if secret.is_synced { About::Secret(secret.id.clone()) } else { About::Service(service.id.clone()) };
         if version.state() == VersionState::Revoked {
             findings
                 .add(Severity::Failure, finding_name, format!("{usage}, which is revoked"), about)

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::host_files::{CONTAINER, short_unit_name};
-use wardroom_api::v1::{FileRecord, Service, ServiceSpec, Task, TaskState};
+use wardroom_api::v1::{Executor, FileRecord, Service, ServiceSpec, Task, TaskState};
 use wardroom_api::{ClusterView, service_of};
 
 use super::{About, Check, Findings, Severity};
@@ -60,11 +60,19 @@ pub(super) fn add_findings(
             Cause::Rotated => format!("service {name} still uses an earlier value of {secret}"),
         };
         let when = if cause == Cause::Rotated { "before the rotation, but not since" } else { "earlier" };
+        let (fix, command) = match spec.executor() {
+            Executor::Files => ("", reads::reread_command(spec, secret)),
+            // A new task would wait for a value, so a restart would stop the service.
+            _ if matches!(cause, Cause::Revoked(_)) => {
+                ("; give it a new value, or stop the service", format!("wardroom why {name} {secret}"))
+            }
+            _ => ("; restart its tasks", reads::reread_command(spec, secret)),
+        };
         let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}"));
         findings
             .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))
-            .why(format!("{} read it {when}", Vec::from_iter(task_names).join(", ")))
-            .command(reads::reread_command(spec, secret));
+            .why(format!("{} read it {when}{fix}", Vec::from_iter(task_names).join(", ")))
+            .command(command);
     }
 }
 
@@ -81,18 +89,19 @@ fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Tas
     }
     for ((secret, unit), hosts) in hosts {
         let (name, hosts) = (&spec.name, Vec::from_iter(hosts).join(", "));
-        let (kind, id, option) = match unit.strip_prefix(CONTAINER) {
-            Some(rest) => ("", rest.split(' ').next().unwrap_or(rest), "--reload-cmd"),
-            None => ("unit ", unit, "--restart-unit"),
+        let (kind, id) = match unit.strip_prefix(CONTAINER) {
+            Some(rest) => ("", rest.split(' ').next().unwrap_or(rest)),
+            None => ("unit ", unit),
         };
         let what = format!("{kind}{unit} on {hosts} may still use an earlier value of {secret}");
         let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/{id}"));
         let why = if hook.restarted_units().iter().any(|named| short_unit_name(named) == unit) {
             "a process has outlived the unit's restart, as with KillMode=process; end it".to_owned()
-        } else if hook.restarted_units().is_empty() && hook.reloaded_units().is_empty() {
-            format!("if it uses the secret, restart it, and let the reload hook of service {name} do that")
         } else {
-            format!("if it uses the secret, restart it, and name it with the others in {option} of service {name}")
+            format!(
+                "it has read the file, or started while the daemon was down; restart it once, and only if it needs the \
+                 secret, let the hook of service {name} restart it"
+            )
         };
         findings
             .add(Severity::Warning, finding_name, what, About::Service(service.id.clone()))

@@ -64,7 +64,7 @@ fn report_replication(view: &ClusterView, manager: &Manager<'_>, display_name: &
         let command = if may_be_locked { "wardroom swarm unlock" } else { RAFT_STATUS_COMMAND };
         findings
             .add(Severity::Failure, Check::ManagerDown.finding_name(hostname), what, About::Managers)
-            .why(reason)
+            .why(if may_be_locked { format!("{reason}; unlock it on that machine") } else { reason.to_owned() })
             .command(command);
     } else if manager.is_stalled && !manager.status.is_some_and(|status| status.is_disk_full) {
         // A full disk stalls a manager too, but the manager lists that problem in its own status.

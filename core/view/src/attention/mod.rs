@@ -133,6 +133,10 @@ pub fn all_findings(view: &ClusterView, secret_index: &SecretIndex, now_ms: i64)
     }
 
     let mut findings = findings.into_sorted();
+    for ClusterFinding { about, command, why, .. } in &mut findings {
+        let secret_id = if let About::Secret(id) = about { Some(id.as_str()) } else { None };
+        crate::advice::explain_obstacle(view, secret_id, command, why);
+    }
     if let Some(monitoring) = &view.monitoring {
         monitoring::set_start_times_and_mutes(monitoring, now_ms, &mut findings);
     }

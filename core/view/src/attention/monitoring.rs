@@ -98,7 +98,7 @@ fn report_missing_backup(view: &ClusterView, monitoring: &Monitoring, now_ms: i6
             (severity, format!("the last backup is {} old", time::long_duration(age_ms)))
         }
     };
-    findings.add(severity, Check::Backup, what, About::Backups).command("wardroom backup schedule");
+    findings.add(severity, Check::Backup, what, About::Backups).command("wardroom help backups");
 }
 
 /// Finds an unexpired mute that silences the finding. A mute also covers longer names: for example, muting `node-down`

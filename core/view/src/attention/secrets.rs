@@ -190,6 +190,8 @@ fn old_value_fix_command(view: &ClusterView, rotation: &Rotation, version: u32) 
     } else if let Some(user) = swarm::users(old_copies).next() {
         // A revoke would leave that service without any value if the Swarm lacks the current one.
         format!("wardroom why {} {name}", user.service.name)
+    } else if let Some(service) = crate::grants::service_that_pins(view, secret_id, version) {
+        format!("wardroom why {service} {name}")
     } else {
         format!("wardroom secret revoke {name}@{version}")
     }

@@ -143,8 +143,8 @@ mod tests {
 
     #[test]
     fn a_program_that_still_uses_the_old_value_is_reported() {
-        let text =
-            "service web still uses an earlier value of db_password: web.1 read it before the rotation, but not since";
+        let text = "service web still uses an earlier value of db_password: web.1 read it before the rotation, but not \
+             since; restart its tasks";
         assert_eq!(earlier_value_findings(&view(false), ROTATED + 60_000), [text]);
         assert_eq!(earlier_value_findings(&view(true), ROTATED + 60_000), [""; 0]);
         assert_eq!(earlier_value_findings(&view(false), ROTATED + 59_000), [""; 0], "it has time to read the new one");

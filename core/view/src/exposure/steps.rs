@@ -10,6 +10,7 @@ use super::remains::{self, list_or_count};
 use super::{Exposure, UNKNOWN_TIME_MS, credential_steps, format_time};
 use crate::copies::{self, Copies};
 use crate::evidence::Evidence;
+use crate::grants;
 use crate::{Capabilities, credentials, format, history, members, rotations, secrets};
 
 /// A condition that must hold before a leaked value counts as dealt with. The variants are in the order in which they
@@ -158,6 +159,10 @@ pub(super) fn steps_to_close(view: &ClusterView, secret: &Secret, leak: &Exposur
     if let Some(warning) = credentials::unmanaged_warning(secret, |number| leak.versions.contains(&number)) {
         steps.push(Step::unknown(Goal::Withdrawn, warning));
     }
+    for Step { command, detail, is_rotation, .. } in &mut steps {
+        crate::advice::explain_obstacle(view, Some(&secret.id), command, detail);
+        *is_rotation &= command.starts_with("wardroom secret rotate");
+    }
     steps
 }
 
@@ -276,12 +281,17 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
         return step;
     }
     let action = remains::action_for_host_programs(secret.current != 0);
-    if let Some(service) = services.first() {
+    if secret.current == 0 && !services.is_empty() {
+        // A new task would wait for a value, so a restart would stop the service.
+        step.detail = format!("{}; give the secret a new value, or stop that", step.detail);
+        (step.command, step.is_rotation) = (format!("wardroom secret rotate {}", secret.name), true);
+    } else if let Some(service) = services.first() {
         step.command = format!("wardroom service update --force {service}");
         step.services_to_restart = services.into_iter().collect();
     } else if files.iter().any(|file| has_named_reader(view, file)) {
         // The worker confirms such a restart by itself.
-        step.detail = format!("{}; {action} that", step.detail);
+        let is_stored = step.detail.contains("(until it is recreated)");
+        step.detail = format!("{}; {} that", step.detail, if is_stored { "remove or recreate" } else { action });
     } else if first.memory.is_some() && !leak.credentials.iter().any(credentials::still_works) {
         step.detail = format!("{}; {action} that, and write it off only if this step stays unknown", step.detail);
         step.command = format!("wardroom secret write-off {}@{}", secret.name, first.version);
@@ -290,7 +300,8 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
 }
 
 fn has_named_reader(view: &ClusterView, file: &FileRecord) -> bool {
-    file.memory.as_ref().is_some_and(|copy| !copy.units.is_empty()) && !remains::is_unreachable(view, file)
+    file.memory.as_ref().is_some_and(|copy| !copy.units.is_empty() || copy.location.contains("process "))
+        && !remains::is_unreachable(view, file)
 }
 
 /// The step about running programs if none is known to have the value. That proves nothing while they can still get it.
@@ -362,6 +373,8 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
     } else if is_revoked && !destroys_revoked_values && !is_deployed {
         // Docker keeps storing a revoked version until the version is removed.
         format!("wardroom secret prune --keep 0 {name}")
+    } else if let Some(service) = grants::service_that_pins(view, &secret.id, number) {
+        format!("wardroom why {service} {name}")
     } else {
         format!("wardroom secret revoke {name}@{number}")
     };

@@ -218,7 +218,11 @@ impl Why {
 
 /// Explains why a service can or cannot read a secret. If `task_id` is given, only that task is checked.
 pub fn explain(view: &ClusterView, service_id: &str, secret_id: &str, task_id: Option<&str>) -> Why {
-    service::check_service(view, service_id, secret_id, task_id)
+    let mut why = service::check_service(view, service_id, secret_id, task_id);
+    for link in why.links.iter_mut().chain(why.tasks.iter_mut().flat_map(|task| &mut task.links)) {
+        crate::advice::explain_obstacle(view, Some(secret_id), &mut link.command, &mut link.advice);
+    }
+    why
 }
 
 /// Explains why the Docker Swarm service `name` can or cannot read a synced secret. Returns `None` if no Swarm service

@@ -118,7 +118,7 @@ fn check_version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, ser
             0 => format!("{name} has no current version"),
             _ => format!("the grant is pinned to version {number} of {name}, which does not exist"),
         };
-        return with_version_fix(Link::failed(Step::Version, text), grant, name, service, "give it a value");
+        return with_version_fix(Link::failed(Step::Version, text), grant, secret, service, "give it a value");
     };
 
     let selection = if grant.pinned == 0 { "uses the current version" } else { "is pinned" };
@@ -138,7 +138,7 @@ fn check_version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, ser
     } else {
         let state = if version.state() == VersionState::Revoked { "revoked" } else { "destroyed" };
         let text = format!("the grant {selection}, and v{number} is {state}");
-        with_version_fix(Link::failed(Step::Version, text), grant, name, service, "give it a new value")
+        with_version_fix(Link::failed(Step::Version, text), grant, secret, service, "give it a new value")
     };
     link.since(version.state_since_ms)
 }
@@ -147,13 +147,15 @@ fn check_version(view: &ClusterView, secret: &v1::Secret, grant: &v1::Grant, ser
 ///
 /// If the grant pins a version, we suggest replacing it with an unpinned grant. Otherwise we suggest a rotation,
 /// introduced by `rotate_advice`, such as "give it a value".
-fn with_version_fix(link: Link, grant: &v1::Grant, secret: &str, service: &str, rotate_advice: &str) -> Link {
+fn with_version_fix(link: Link, grant: &v1::Grant, secret: &v1::Secret, service: &str, rotate_advice: &str) -> Link {
     if grant.pinned == 0 {
-        let command = format!("wardroom secret rotate {secret}");
+        let command = format!("wardroom secret rotate {}", secret.name);
         return link.with_advice(format!("{rotate_advice}: {command} FILE")).with_command(command);
     }
-    let new_grant = format!("source={secret},target={}", grant.target);
-    link.with_command(format!("wardroom service update --secret-rm {secret} --secret-add {new_grant} {service}"))
+    // A version's name leaves the service's other grants of the secret alone.
+    let old_grant = secret.version(grant.pinned).map_or(&secret.name, |version| &version.name);
+    let new_grant = crate::advice::unpinned_grant(grant);
+    link.with_command(format!("wardroom service update --secret-rm {old_grant} --secret-add {new_grant} {service}"))
 }
 
 /// A clause such as `, and a rotation to v3 is in progress`. Empty if the secret is not being rotated.

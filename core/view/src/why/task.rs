@@ -1,6 +1,6 @@
 //! Checks one file of one task: its assignment, its delivery, its digest, and whether the program has read it.
 
-use wardroom_api::v1::{self, Executor, FileRecordState, NodeState, Reading, TaskState};
+use wardroom_api::v1::{self, Executor, FileRecordState, NodeState, Reading, Role, TaskState};
 use wardroom_api::{ClusterView, Labeled, ProgramHealth};
 
 use super::{CheckedGrant, Link, Step, StepResult, TaskChain};
@@ -129,9 +129,13 @@ fn node_problem_link(view: &ClusterView, task: &v1::Task) -> Option<Link> {
     let link = match node.state() {
         NodeState::Ready => return None,
         NodeState::Down => {
-            let command = format!("wardroom node rm {}", node.id);
+            let (goal, command) = if node.role() == Role::Manager {
+                ("demote the node before you remove it", format!("wardroom node demote {}", node.id))
+            } else {
+                ("remove the node", format!("wardroom node rm {}", node.id))
+            };
             Link::failed(Step::Assignment, format!("{name} is on {host}, which is down"))
-                .with_advice(format!("start the daemon on {host}, or remove the node: {command}"))
+                .with_advice(format!("start the daemon on {host}, or {goal}: {command}"))
                 .with_command(command)
         }
         _ => Link::waiting(Step::Assignment, format!("{name} is on {host}, which is not connected"))

@@ -89,6 +89,10 @@ const ADD_MEMBER: Meaning = Refuse(
     "use `wardroom operator update NAME --team TEAM` to move an operator into a team; `wardroom team ls` lists the \
      members",
 );
+const ONE_SERVICE: Meaning = Refuse(
+    "to take a secret away from one service, use `wardroom service update --secret-rm NAME SERVICE`; `revoke` takes \
+     one NAME or NAME@N, and destroys the value for all",
+);
 const WATCH: Meaning = Refuse("run `wardroom` to open the console, which shows changes live");
 const TASKS: Meaning = Suggest(&["service ls", "service ps", "node ps"]);
 const CONTEXTS: Meaning = Suggest(&["context ls", "context use", "context create"]);
@@ -282,6 +286,7 @@ pub(super) const FOREIGN_SYNTAX: &[ForeignSyntax] = &[
     rule(WITH_VALUE, "--from-env-file|--env-file", Suggest(&["env import"])),
     rule(WITH_FILE, "--from-file|--from-literal|--file|--filename|--data-file|-f",
         Refuse("pass the file as the last argument, without an option, or pass - to read standard input")),
+    rule(In(&["secret revoke", "secret rm"]), "--service|--from", ONE_SERVICE),
     rule(In(&["secret update"]), "--generate", Suggest(&["secret rotate"])),
     rule(In(&["secret create", "secret rotate"]), "--random|--length|--generate-password|-g",
         Refuse("use --generate N for a value of N random characters")),
@@ -337,8 +342,7 @@ pub(super) const FOREIGN_SYNTAX: &[ForeignSyntax] = &[
     rule(In(&["stack deploy"]), SURPLUS_ARGUMENT, Refuse("use `wardroom stack deploy -c FILE NAME`")),
     rule(In(&["stack config"]), SURPLUS_ARGUMENT, Refuse("use `wardroom stack config -c FILE`")),
     rule(In(&["secret rollback", "config rollback"]), SURPLUS_ARGUMENT, Refuse("use --to N to select the version")),
-    rule(In(&["secret revoke"]), SURPLUS_ARGUMENT, Refuse("to take a secret away from one service, use `wardroom \
-        service update --secret-rm NAME SERVICE`; `revoke` takes one NAME or NAME@N, and destroys the value for all")),
+    rule(In(&["secret revoke"]), SURPLUS_ARGUMENT, ONE_SERVICE),
     rule(In(&["secret exposure"]), SURPLUS_ARGUMENT, Refuse("specify one secret, or one of its versions as NAME@N")),
     rule(In(&["service update"]), SURPLUS_ARGUMENT, Refuse("specify one service, and each change with an option, as \
         in `wardroom service update --secret-add SECRET --image IMAGE SERVICE`")),

@@ -12,7 +12,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 use wardroom_report::{Report, sanitize};
 use wardroom_spec::did_you_mean;
 
-use super::foreign_syntax::{FOREIGN_SYNTAX, SURPLUS_ARGUMENT};
+use super::foreign_syntax::{FOREIGN_SYNTAX, SURPLUS_ARGUMENT, WITH_VALUE};
 use super::suggest::{self, find_command, find_definition};
 use super::table::COMMANDS;
 use super::translate::{CommandParts, command_parts};
@@ -44,6 +44,11 @@ pub fn with_next_step(error: &clap::Error, arguments: &[OsString]) -> Option<Rep
             Some(parser_message(error).hint(format!("add a value{}", help_lines(definition, &invalid_arg?))))
         }
         ErrorKind::InvalidValue => swapped_kind_error(definition, &parts),
+        ErrorKind::ArgumentConflict if WITH_VALUE.includes(&parts.path) && parts.positionals.len() > 1 => {
+            let hint =
+                "the command takes one secret, and a second argument is a file with its value; omit one of the two";
+            Some(parser_message(error).hint(hint))
+        }
         ErrorKind::ArgumentConflict => {
             let hint = format!("omit one of the two; the command is {}", usage(definition, &parts.path));
             Some(parser_message(error).hint(hint))

@@ -94,6 +94,9 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
     if let Some(value) = &value {
         secret_value::note_certificate(value, session.target.capabilities(), &session.output);
     }
+    if create.source.file.as_ref().is_some_and(|file| file.ends_with(".env")) {
+        session.output.note("the whole file becomes one secret; `wardroom env import NAME FILE` stores each variable");
+    }
     note_if_expired(create.expires, &session.output);
     if let Some(text) = super::long_name_warning(&create.name) {
         session.output.warn(&text);
@@ -105,6 +108,9 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
     }
 
     let response = session.call(request).await?;
+    if let Some(from) = &from {
+        crate::nouns::source::warn_about_accounts(from, session).await;
+    }
     let name = &create.name;
     session.output.created(CreatedKind::Secret, name, format!("secret {name} is encrypted and stored"));
     let document = json!({

@@ -21,6 +21,7 @@ use crate::output::{Output, Table};
 use crate::session::Session;
 use crate::time;
 use crate::verdict::{VerdictInputs, leftovers};
+use wardroom_view::advice::how_to_supply_value;
 
 #[derive(Debug, Args)]
 pub struct SecretExposure {
@@ -72,10 +73,8 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
     if session.output.is_json() {
         return session.output.json(&document(&exposure));
     }
-    let has_source = lookup.as_ref().is_ok_and(|secret| {
-        external_source_settings(secret).is_some() || wardroom_view::sources::rotate_hook(secret).is_some()
-    });
-    print(&exposure, has_source, &session.output)
+    let value_advice = lookup.as_ref().ok().and_then(how_to_supply_value);
+    print(&exposure, value_advice.as_deref(), &session.output)
 }
 
 /// If `name` is the name of one of the secret's versions, such as `db_v2`, returns that version's number. Version 1
@@ -95,9 +94,8 @@ fn write_new_file(path: &Path, text: &str) -> Result<(), Report> {
     })
 }
 
-/// Prints the exposure report as text. `has_source` says whether the secret gets new values from a source or hook, in
-/// which case the user needn't supply one to rotate it.
-fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), Report> {
+/// Prints the exposure report as text. `value_advice` says how to supply a new value, if a rotation needs one.
+fn print(exposure: &Exposure, value_advice: Option<&str>, output: &Output) -> Result<(), Report> {
     output.line(&format!(
         "Who had {} {}, {} (UTC):",
         exposure.secret_name,
@@ -118,14 +116,8 @@ fn print(exposure: &Exposure, has_source: bool, output: &Output) -> Result<(), R
     print_steps(exposure, output)?;
     if let Some(step) = exposure.next_step() {
         output.line(&format!("Next: {}", output.advice.add_cluster_options(&step.command)))?;
-        if step.is_rotation && !has_source {
-            // A provider would not know a generated key.
-            let ways = if exposure.credentials.is_empty() {
-                "a FILE, - to type or pipe it, or --generate 32"
-            } else {
-                "a FILE, or - to type or pipe it"
-            };
-            output.line(&format!("Add the new value to that command: {ways}."))?;
+        if let Some(how) = value_advice.filter(|_| step.is_rotation) {
+            output.line(&format!("      {}", sanitize(how)))?;
         }
     }
     if let Some(sql) = exposure.next_sql() {

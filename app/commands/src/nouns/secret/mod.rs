@@ -344,7 +344,9 @@ fn print_version_notes(secret: &v1::Secret, now_ms: i64, output: &Output) {
         output.info(&format!("retire after: {wait}"));
     }
     for credential in wardroom_view::credentials::pending_withdrawals(secret) {
-        output.info(&wardroom_view::credentials::describe_problem(&credential));
+        if !wardroom_view::credentials::is_reused_by_current_version(&credential) {
+            output.info(&wardroom_view::credentials::describe_problem(&credential));
+        }
     }
     if secret.lease_ms > 0 {
         let lease = duration::format(secret.lease_ms);

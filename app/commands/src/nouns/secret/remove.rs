@@ -84,12 +84,14 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
     if let Some(user) = swarm_users.find(|user| user.service.tasks > 0 && !user.copy.revoked) {
         let service = &user.service.name;
         let command = format!("wardroom secret write-off {}", secret.name);
-        plan.refuse(format!("service {service} on the Docker Swarm still uses {name}: run `{command}` first"));
+        plan.refuse(format!(
+            "service {service} on the Docker Swarm still uses {name}: an admin first runs `{command}`"
+        ));
     }
     if let Some(text) = unretired_key_message(secret) {
         plan.refuse(format!(
-            "{text}: run `wardroom secret revoke {name}` first, or keep the key with `wardroom secret update \
-             --retire-off {name}`"
+            "{text}: run `wardroom secret revoke {name}` first, or have an admin keep the key with `wardroom secret \
+             update --retire-off {name}`"
         ));
     }
     Ok(plan)

@@ -146,7 +146,7 @@ async fn predict_leftovers(
     }
     if !erasure.stored_versions.is_empty() {
         let lead_in = format!("{would_be_revoked}, but the same value would still be stored in");
-        reports.push(leftovers::still_stored_error(&lead_in, &secret.name, &erasure.stored_versions));
+        reports.push(leftovers::still_stored_error(&lead_in, &secret.name, secret.current, &erasure.stored_versions));
     }
     Ok(crate::batch::combine_errors(reports).err())
 }

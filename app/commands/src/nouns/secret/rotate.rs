@@ -155,6 +155,11 @@ fn read_new_value(options: &Source, secret: &v1::Secret, session: &Session) -> R
         return Ok(None);
     }
 
+    if !provides_value(options) {
+        let report = Report::usage("secret file is required");
+        return Err(report.hint(wardroom_view::advice::how_to_supply_value(secret).unwrap_or_default()));
+    }
+
     let value = match &options.file {
         Some(file) if is_config => config_data::read(file, &session.input, &session.output)?,
         _ => secret_value::read(options, &session.input, &session.output)?,

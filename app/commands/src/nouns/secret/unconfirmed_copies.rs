@@ -84,6 +84,7 @@ pub async fn check_earlier_values(secret_id: &str, achieved: &str, session: &Ses
         reports.push(still_stored_error(
             &format!("{achieved}, and an earlier value is still stored as"),
             name,
+            secret.current,
             &erasure.stored_versions,
         ));
     }

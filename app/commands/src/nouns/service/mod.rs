@@ -199,6 +199,19 @@ fn spec_from_arguments(create: &ServiceCreate, session: &Session) -> Result<v1::
         session.output.warn(&warning);
     }
     let mut spec = create_spec::build_spec(create)?;
+    if spec.grants.is_empty() && create.command.iter().any(|arg| arg.split('=').next() == Some("--secret")) {
+        session.output.warn("--secret comes after --, so the program gets it; put wardroom's options before --");
+    }
+    if let [image, args @ ..] = &create.words[..]
+        && !image.contains(':')
+        && (image == "sh" || image.starts_with(['/', '.']) || args.iter().any(|arg| is_relative_file(Path::new(arg))))
+    {
+        let image = sanitize(image);
+        session.output.warn(&format!("{image} is taken as an image; to run a program without one, put -- before it"));
+    }
+    for (_, warning) in spec.mount_warnings() {
+        session.output.warn(&warning);
+    }
     for note in &create.settings.notes {
         session.output.note(note);
     }

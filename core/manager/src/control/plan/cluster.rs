@@ -222,12 +222,11 @@ pub(crate) fn root_rotation(state: &State, now_ms: i64, health: &Health) -> Resu
 fn add_operator_steps(plan: &mut Plan, state: &State, now_ms: i64) {
     for operator in state.operators().values() {
         if operator.certificate.not_after_ms > now_ms {
-            let detail = "keeps its certificate from the old root; to get a new certificate, remove the operator and \
-                          add it again";
+            let detail = "keeps its certificate from the old root; `wardroom operator renew` issues a new one";
             plan.add_step(PlanAction::Keep, format!("operator {}", operator.name), detail);
         } else if state.runner(&operator.id).is_some_and(|runner| runner.expires_at_ms > now_ms) {
-            let detail = "its token is refused once no node needs the old root; to get a new token, remove the runner \
-                          and add it again";
+            let detail = "its token is refused once no node needs the old root; `wardroom operator renew` issues a \
+                          new one";
             plan.add_step(PlanAction::Cut, format!("runner {}", operator.name), detail);
         }
     }

@@ -4,7 +4,7 @@
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_api::{MAY_FAIL, ValueCheck};
 use wardroom_state::State;
-use wardroom_state::model::credential::{CredentialKey, Kind, Stage, Use};
+use wardroom_state::model::credential::{Credential, CredentialKey, Kind, Stage, Use};
 use wardroom_state::model::file_record::FileRecordKey;
 use wardroom_state::model::secret::Secret;
 use wardroom_state::model::task::Task;
@@ -108,6 +108,19 @@ pub(super) fn add_revocation_steps(plan: &mut Plan, state: &State, secret: &Secr
     } else {
         ""
     };
+
+    // After a rollback, the current version has the same account or key, which is therefore not withdrawn.
+    let is_current_too = |key: &CredentialKey, credential: &Credential| {
+        let current = secret.current.filter(|current| version.is_some_and(|revoked| revoked != *current));
+        let current = current.and_then(|current| state.credential_of(&secret.id, current, key.kind));
+        current.is_some_and(|current| current.identity.overlaps(&credential.identity))
+    };
+    let (kept, open_credentials): (Vec<_>, Vec<_>) =
+        open_credentials.into_iter().partition(|(key, credential)| is_current_too(key, credential));
+    for (key, _) in kept {
+        let subject = format!("the credential of v{}", key.version);
+        plan.add_step(PlanAction::Keep, subject, "keeps working, because the current version has it too");
+    }
 
     match (database_path(state, secret), issuing_source_path(secret)) {
         (Some(from), _) if version.is_none() => {

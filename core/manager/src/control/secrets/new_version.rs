@@ -215,11 +215,16 @@ fn plan_rotation(
         }
         let current = secret.current.and_then(|number| secret.versions.get(&number));
         if value.origin == ValueOrigin::Generated
-            && state.retire_hooks().contains_key(id)
             && current.is_some_and(|current| ValueOrigin::of_version(&current.id) == ValueOrigin::Manual)
         {
-            let problem = "is generated, so the key's provider does not know it, and the old key is not retired";
-            plan.add_check(v1::CheckLevel::Warn, ValueCheck::Problem(problem).to_string());
+            let problem = if state.retire_hooks().contains_key(id) {
+                Some("is generated, so the key's provider does not know it, and the old key is not retired")
+            } else {
+                request.erase_old.then_some("is generated, so no system that checks the old one knows it")
+            };
+            if let Some(problem) = problem {
+                plan.add_check(v1::CheckLevel::Warn, ValueCheck::Problem(problem).to_string());
+            }
         }
         plan.add_checks_that_may_block(value_checks);
         if let Some(number) = value.earlier_version {

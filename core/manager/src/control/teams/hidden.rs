@@ -7,6 +7,7 @@ use wardroom_state::model::ids::OperatorId;
 
 use crate::auth::caller::{Caller, Identity};
 use crate::auth::member::Member;
+use crate::wire::SameNames;
 
 /// If `object` is a service or task of another team, strips the details that `member` may not see. Does nothing if
 /// `member` is `None`, because callers outside any team see everything.
@@ -92,11 +93,15 @@ pub(crate) fn adapt_for_caller(
 
 /// Tells a client who it is logged in as. Returns `None` unless the caller is a local admin or a known operator. The
 /// operator id is empty if the caller has no operator object, as is the case for root.
-fn describe_caller(state: &State, caller: &Caller) -> Option<v1::Caller> {
+pub(crate) fn describe_caller(state: &State, caller: &Caller) -> Option<v1::Caller> {
     let (Identity::Local(name) | Identity::Operator(_, name)) = &caller.identity else { return None };
     let operator_id = match &caller.subject {
         Some(id) if state.operators().contains_key(&OperatorId::new(id.as_str())) => id.clone(),
         _ => String::new(),
     };
-    Some(v1::Caller { name: name.clone(), operator_id })
+    let role = match caller.identity {
+        Identity::Operator(role, _) => role.to_proto(),
+        _ => v1::OperatorRole::Admin,
+    };
+    Some(v1::Caller { name: name.clone(), operator_id, role: role.into() })
 }

@@ -127,13 +127,13 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &SecretId) -> Result
 fn check_unused_by_services(state: &State, secret: &Secret) -> Result<(), Refusal> {
     let mut users: Vec<&Service> =
         state.services_with(&secret.id).filter(|service| service.spec.grants_secret(&secret.id)).collect();
+    let only_previous = users.is_empty();
     // During an update, tasks of the previous spec still read the secret.
     let live_tasks = state.tasks_with(&secret.id).filter(|task| task.is_live());
     users.extend(live_tasks.filter_map(|task| state.services().get(&task.service)));
 
     // If nothing uses the secret now, look for services that have it only in their previous spec.
-    let only_previous = users.is_empty();
-    if only_previous {
+    if users.is_empty() {
         users.extend(state.services_with(&secret.id).filter(|service| service.has_unfinished_update()));
     }
     if users.is_empty() {

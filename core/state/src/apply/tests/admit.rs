@@ -57,8 +57,8 @@ fn a_token_is_refused_when_it_is_expired_or_used_up() {
     // The second proposal from here is at 1,004.
     script.play(rotate(Role::Worker, JoinToken { expires_at_ms: 1_004, ..token(3) }));
     script.play(admit(&joiner("n3", "opal", 0), 3));
-    let expired = "Precondition: this worker join token has expired; ask a manager for a new one with `wardroom swarm \
-        join-token --rotate worker`";
+    let expired = "Precondition: this worker join token has expired; an admin gets a new one with `wardroom swarm \
+        join-token --rotate --ttl 1h worker`";
     expect(&script.play(admit(&joiner("n4", "jade", 0), 3)), expired);
     // A known node also needs a valid token to join again.
     expect(&script.play(admit(&joiner("n3", "opal", 0), 3)), expired);
@@ -70,8 +70,8 @@ fn a_token_is_refused_when_it_is_expired_or_used_up() {
     );
     expect(
         &script.play(admit(&joiner("m3", "agate", 8), 4)),
-        "Precondition: this manager join token allowed 1 join and is used up; ask a manager for a new one with \
-         `wardroom swarm join-token --rotate manager`",
+        "Precondition: this manager join token allowed 1 join and is used up; an admin gets a new one with \
+         `wardroom swarm join-token --rotate --max-uses 1 manager`",
     );
     // This node has already used the token.
     expect(&script.play(admit(&onyx, 4)), "node m2\nnode.join onyx [ok] again, with the key it had");

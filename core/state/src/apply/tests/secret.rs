@@ -60,10 +60,10 @@ fn a_secret_cannot_be_removed_while_an_update_may_return_to_it() {
     let in_use = "Precondition: secret 'db' is in use by the following service: web";
     expect(&script.play(remove()), in_use);
     script.play(update("web", spec("web", &[])));
-    // The task still runs with the previous spec.
-    expect(&script.play(remove()), in_use);
-    script.refresh("t1");
+    // The task still runs with the previous spec, but there is no grant left to remove.
     let returns = "(its update is still running and may be rolled back to it; wait for the update)";
+    expect(&script.play(remove()), &format!("{in_use} {returns}"));
+    script.refresh("t1");
     expect(&script.play(remove()), &format!("{in_use} {returns}"));
     script.play(Command::AdvanceUpdate {
         service: service_id("web"),

@@ -8,7 +8,7 @@ use wardroom_api::{ClusterView, spec};
 
 use super::{About, Check, Findings, Severity, earlier_values};
 use crate::service_status::{self, ServiceStatus};
-use crate::{Backend, Capabilities, format, grants, members, rotations};
+use crate::{Backend, Capabilities, advice, format, grants, members, rotations};
 
 /// How long we keep reporting a service update after it was rolled back.
 const ROLLBACK_REPORTED_FOR_MS: i64 = 24 * 60 * 60 * 1000;
@@ -26,8 +26,19 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
             continue;
         }
         report_invalid_setting(view, service, findings);
+        report_mounts(view, service, findings);
         outages::add_findings(view, service, tasks, findings);
         report_status(view, service, tasks, now_ms, findings);
+    }
+}
+
+fn report_mounts(view: &ClusterView, service: &Service, findings: &mut Findings) {
+    let Some(spec) = service.spec.as_ref().filter(|_| Check::Mount.applies_to(view)) else { return };
+    for (mount, warning) in spec.mount_warnings() {
+        findings
+            .add(Severity::Warning, Check::Mount.finding_name(&spec.name), warning, About::Service(service.id.clone()))
+            .why("removing the mount restarts its tasks")
+            .command(format!("wardroom service update --mount-rm {} {}", advice::quoted(&mount.target), spec.name));
     }
 }
 

@@ -159,7 +159,7 @@ fn report_placement(
         let what = format!("the tasks of {name} on {} cannot reach {}", isolated_node.hostname, neighbor.spec.name);
         findings
             .add(Severity::Advice, finding_name, what, about)
-            .why(format!("{cause}; new tasks are placed together"))
+            .why(format!("{cause}; restart its tasks, which places them together"))
             .command(format!("wardroom service update --force {name}"));
     }
 }
