@@ -57,6 +57,10 @@ fn a_rendered_file_is_erased_while_it_is_watched_and_named_otherwise() {
     let pid = rustix::process::Pid::from_child(&watching);
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
     exit_of(&mut watching);
+    let is_closed = || demo.line("secret exposure watched@1 --format json").json()["closed"] == true;
+    assert!(!is_closed(), "nobody knows who has read the file");
+    demo.line("secret write-off watched@1 --yes").ok();
+    assert!(is_closed());
 
     let (once, file) = job("once");
     let path = file.display().to_string();

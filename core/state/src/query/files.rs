@@ -68,13 +68,12 @@ impl State {
         })
     }
 
-    /// Whether to track readers that nobody watches. Only an admin can end that, so it is done only for credentials,
-    /// and once for each version and machine.
+    /// Whether to track readers that nobody watches. Only an admin can end that, so it is done once for each version
+    /// and machine.
     fn needs_unwatched_copy(&self, key: &FileRecordKey, readers: Readers, hostname: &str) -> bool {
         let records = self.file_records_of_version(&key.secret, key.version);
         let mut copies = records.filter_map(|(other, _)| self.secrets.memory_copies.get(other));
-        self.has_working_credential(&key.secret, key.version)
-            && !copies.any(|copy| copy.readers == readers && copy.hostname == hostname)
+        !copies.any(|copy| copy.readers == readers && copy.hostname == hostname)
     }
 
     /// The files that a task has lost without a replacement, and whose erasure its worker has not confirmed yet.
