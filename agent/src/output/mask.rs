@@ -8,7 +8,7 @@ use std::sync::Arc;
 use aho_corasick::{AhoCorasick, MatchKind};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
-use wardroom_api::scan::extract_pieces;
+use wardroom_api::scan::pieces_to_search;
 use wardroom_keys::{SecretBytes, hex};
 
 use super::fingerprints::{Fingerprints, SavedFingerprints};
@@ -171,7 +171,7 @@ fn all_search_patterns(values: &BTreeMap<VersionId, Arc<Value>>) -> Vec<SecretBy
 fn search_patterns(value: &[u8]) -> Vec<SecretBytes> {
     let lines: BTreeSet<&[u8]> = value.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii).collect();
     let mut patterns = spellings(value);
-    for part in extract_pieces(value).iter().filter(|part| !lines.contains(part.whole.as_slice())) {
+    for part in pieces_to_search(value).iter().filter(|part| !lines.contains(part.whole.as_slice())) {
         if value.len() <= ENCODED_BYTES_MAX {
             patterns.extend(spellings(&part.whole));
         } else {

@@ -117,7 +117,28 @@ pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
     if pieces.is_empty() && !String::from_utf8_lossy(value).contains("-----BEGIN ") {
         collect_if_secret(value, &mut pieces);
     }
+    for index in 0..pieces.len() {
+        let whole = Zeroizing::new(pieces[index].whole.to_vec());
+        for token in tokens_in(&whole).filter(|token| token.len() < whole.len()) {
+            collect_if_secret(token, &mut pieces);
+        }
+    }
+    // Clients cannot undo these escapes of forms and shells, because the results are ordinary text too.
+    for index in 0..pieces.len() {
+        for (character, escape) in [(b' ', "+"), (b'\'', "'\\''"), (b'\'', "'\"'\"'")] {
+            let parts: Vec<&[u8]> = pieces[index].whole.split(|byte| *byte == character).collect();
+            if parts.len() > 1 {
+                collect_if_secret(&Zeroizing::new(parts.join(escape.as_bytes())), &mut pieces);
+            }
+        }
+    }
     pieces
+}
+
+/// The random words in a piece such as `Bearer TOKEN` or `user:TOKEN@tcp(db)`. Base64 and a JWT are one word.
+pub fn tokens_in(piece: &[u8]) -> impl Iterator<Item = &[u8]> {
+    let words = piece.split(|byte| b" \t:@,;()#\"'".contains(byte));
+    words.filter(|word| std::str::from_utf8(word).is_ok_and(looks_random))
 }
 
 /// Walks a JSON value, and adds the passwords and keys in its strings to `pieces`. `name` is the name of the field that
@@ -242,6 +263,9 @@ fn uncomment_setting(line: &str) -> &str {
 /// Splits a line into the names and values of its settings. A line may have several, as in `host=db password=x` or
 /// `Server=db;Password=x`. Text that is not a setting is returned as a value with the name `default_name`.
 fn split_settings<'t>(default_name: &'t str, line: &'t str) -> Vec<(&'t str, &'t str)> {
+    if let Some(password) = password_in_login_file(line) {
+        return vec![(NO_NAME, password)];
+    }
     let separator = if line.contains(';') { ';' } else { ' ' };
 
     // A value may contain the separator, so split the line only where another setting follows.
@@ -257,6 +281,18 @@ fn split_settings<'t>(default_name: &'t str, line: &'t str) -> Vec<(&'t str, &'t
 
     let trimmed_parts = parts.into_iter().map(|part| part.trim_end_matches(separator));
     trimmed_parts.map(|part| parse_setting(part).unwrap_or((default_name, part))).collect()
+}
+
+/// The password in a line of `.netrc`, `.npmrc` or `.pgpass`, which have no ordinary settings.
+fn password_in_login_file(line: &str) -> Option<&str> {
+    if ["machine ", "default login ", "login ", "password "].iter().any(|start| line.starts_with(start)) {
+        return line.split_whitespace().skip_while(|word| *word != "password").nth(1).filter(|word| *word != "=");
+    }
+    if line.starts_with("//") && line.contains(":_") {
+        return line.split_once('=').map(|(_, token)| token.trim_matches('"'));
+    }
+    let [_host, port, _database, _user, password] = line.splitn(5, ':').collect::<Vec<_>>()[..] else { return None };
+    (port == "*" || (port.len() >= 4 && port.parse::<u16>().is_ok())).then_some(password)
 }
 
 /// Returns whether the text begins with `name=value` or `name: value`, and that name does not contain `separator`.
@@ -438,6 +474,9 @@ mod tests {
             ("https://hooks.example.org/services/T0/Zq8vT2mB", &["Zq8vT2mB"]),
             ("https://ghp_Zq8vT2mB@git.example.org/x.git", &["ghp_Zq8vT2mB"]),
             ("https://Yq8vT2mBx4Kd77LmPq91:x-oauth-basic@git.example/r.git", &["Yq8vT2mBx4Kd77LmPq91"]),
+            ("db-1.internal:5432:*:app:Zq8:vT2mB", &["Zq8:vT2mB"]),
+            ("machine git.example login app password Zq8vT2mB", &["Zq8vT2mB"]),
+            ("//npm.example/:_authToken=Zq8vT2mB", &["Zq8vT2mB"]),
             ("nats://Yq8vT2mBx4Kd77LmPq91@mq-1.internal", &["Yq8vT2mBx4Kd77LmPq91"]),
             ("amqp://shop_backend_1:Zq8vT2mB@mq/?app=Shop2024&key=Yq8vT2mBx4Kd77Lm", &["Zq8vT2mB", "Yq8vT2mBx4Kd77Lm"]),
         ] {
@@ -469,6 +508,10 @@ mod tests {
     fn a_value_without_a_known_password_is_searched_for_as_a_whole() {
         let url = b"https://Zq8vT2mB:X@api.example";
         assert_eq!(*pieces_to_search(url)[0].whole, url);
+        let spellings = pieces_to_search(b"Zq8 vT'2mB").into_iter().map(|piece| String::from_utf8(piece.text.to_vec()));
+        let spellings: Vec<String> = spellings.flatten().collect();
+        assert_eq!(spellings, ["Zq8 vT'2mB", "Zq8+vT'2mB", r"Zq8 vT'\''2mB", r#"Zq8 vT'"'"'2mB"#]);
+        assert_eq!(*pieces_to_search(b"app:Yq8vT2mBx4Kd77Lm@tcp(db)")[1].whole, b"Yq8vT2mBx4Kd77Lm");
         assert!(pieces_to_search(b"-----BEGIN CERTIFICATE-----\nMIIBszCCAVmgAwIBAgIU\n").is_empty());
     }
 

@@ -19,6 +19,7 @@ use crate::auth::member::Member;
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
 use crate::control::secrets::StoredVersion;
+use crate::secret_values::trim_value;
 use crate::wire::SameNames;
 use crate::wire::error::Failure;
 
@@ -108,7 +109,7 @@ fn searched_values(call: &Call) -> Result<(Vec<SearchedValue>, Vec<String>), Fai
     for (secret_name, stored) in stored_versions {
         let value = stored.decrypt(call)?;
         values.push(SearchedValue {
-            pieces: pieces_to_search(value.expose()),
+            pieces: pieces_to_search(trim_value(&value).expose()),
             secret: secret_name,
             version: stored.version.number,
             state: stored.version.state.to_proto(),
