@@ -114,7 +114,8 @@ fn a_rendered_configuration_follows_a_rotation() {
     until("the new template is used", || has("key=two"));
     rustix::process::kill_process(pid, rustix::process::Signal::TERM).unwrap();
     exit_of(&mut watching);
-    demo.run(&["render", &to(&in_memory, ""), &again]).refused(2, &["two templates would write"]);
+    demo.run(&["render", &to(&in_memory, ""), &again]).refused(2, &["another template's output"]);
+    demo.run(&["render", "--on-disk", &format!("{template}:{template}")]).refused(2, &["is a template"]);
 }
 
 #[test]

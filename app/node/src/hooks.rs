@@ -235,6 +235,14 @@ impl DirectoryHooks {
             )));
         }
         check_owner_and_mode(&program, &metadata)?;
+        // The kernel would look for an interpreter whose name ends with the CR, and only say "not found".
+        let mut start = [0; 128];
+        let _ = fs::File::open(&program).and_then(|mut file| io::Read::read(&mut file, &mut start));
+        if start.starts_with(b"#!")
+            && start.split(|byte| *byte == b'\n').next().is_some_and(|line| line.ends_with(b"\r"))
+        {
+            return Err(io::Error::other(format!("{} has Windows line endings; save it with LF", program.display())));
+        }
         Ok(program)
     }
 }

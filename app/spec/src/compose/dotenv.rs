@@ -79,9 +79,8 @@ pub fn parse(file: &str, bytes: &[u8], dollar: DollarMode<'_>, problems: &mut Pr
         }
 
         let Assignment { name, value } = assignment;
-        if value.as_ref().is_some_and(Value::has_surprising_escape) {
-            let cause = r"\n, \r or \t in double quotes, which is read as a newline or tab";
-            problems.warn(&location, format!("{name} has {cause}; use single quotes to keep the backslash"));
+        if let Some(surprise) = value.as_ref().and_then(|value| value.surprise(consumed)) {
+            problems.warn(&location, format!("{name} {surprise}"));
         }
         let value = value.map(|value| resolve_dollars(name, value, dollar, &variables, &budget, &location, problems));
         if let Some(earlier) = variables.get(name) {
@@ -166,10 +165,29 @@ enum Quoting {
 }
 
 impl Value {
-    /// Whether a backslash has probably become a control character by accident, as in `"C:\new\tools"`. PEM keys are
-    /// exempt, because people write their line breaks as `\n` on purpose.
-    fn has_surprising_escape(&self) -> bool {
-        self.quoting == Quoting::DoubleWithControlEscapes && !self.text.contains("-----BEGIN ")
+    /// Says how the value probably differs from what its author meant. `written` is its text in the file.
+    fn surprise(&self, written: &str) -> Option<&'static str> {
+        let text = self.text.as_str();
+        let is_setting = |line: &str| {
+            let (name, value) = line.split_once('=').unwrap_or_default();
+            is_variable_name(name) && !name.contains(char::is_lowercase) && !value.trim_matches('=').is_empty()
+        };
+        let is_unbalanced = text.matches('"').count() % 2 == 1 || text.matches('{').count() > text.matches('}').count();
+        match self.quoting {
+            // People write the line breaks of a PEM key as `\n` on purpose, but not those of `"C:\new\tools"`.
+            Quoting::DoubleWithControlEscapes if !text.contains("-----BEGIN ") => Some(
+                "has \\n, \\r or \\t in double quotes, which is read as a newline or tab; use single quotes to keep \
+                 the backslash",
+            ),
+            Quoting::None if is_unbalanced && !written.trim_end().ends_with(text) => {
+                Some("ends at a # that starts a comment; if the value goes on, put it in single quotes")
+            }
+            Quoting::None if text.starts_with(['`', '“', '‘', '„']) => {
+                Some("keeps its quotes, because only ' and \" quote")
+            }
+            _ if text.lines().skip(1).any(is_setting) => Some("includes the next variable's line; check its quotes"),
+            _ => None,
+        }
     }
 }
 
@@ -536,6 +554,12 @@ mod tests {
         let (variables, _) = read(text, DollarMode::Expand(&|_| Some("shell".to_owned())));
         assert_eq!(variables[1].1.as_deref(), Some("pa$word 1 shell"));
         assert_eq!(variables[2].1.as_deref(), Some("$A"));
+        let (_, messages) = read("J={\"pw\":\"a #b\"}\nK=a #b\"\nL=`a`\nM=\"a\nN=b\"\n", DollarMode::Literal);
+        let expected = ["J ends at a #", "L keeps its quotes", "M includes the next"];
+        assert!(
+            messages.len() == 3 && messages.iter().zip(expected).all(|(all, part)| all.contains(part)),
+            "{messages:?}"
+        );
         let (_, messages) = read("A=s3cret$x\n=b\nC='s3cret\n", DollarMode::Refuse);
         assert_eq!(messages.len(), 3);
         assert!(

@@ -140,10 +140,10 @@ fn create_memory_file(contents: &str) -> std::io::Result<File> {
 fn parse_jobs(render: &Render) -> Result<Vec<Job>, Report> {
     let jobs = render.files.iter().map(|argument| Job::parse(argument, render.on_disk));
     let jobs: Vec<Job> = jobs.collect::<Result<_, _>>()?;
-    let mut files = BTreeSet::new();
+    let mut files: BTreeSet<PathBuf> = jobs.iter().flat_map(|job| job.template.canonicalize()).collect();
     if let Some(job) = jobs.iter().find(|job| !files.insert(job.rendered_file().file)) {
-        return Err(Report::usage(format!("two templates would write {}", job.file.display()))
-            .hint("give each template its own file, or join the templates"));
+        return Err(Report::usage(format!("{} is a template, or another template's output", job.file.display()))
+            .hint("give each template an output file of its own"));
     }
     Ok(jobs)
 }
