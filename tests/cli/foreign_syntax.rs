@@ -140,7 +140,6 @@ fn each_kind_of_object_has_a_next_step_that_works() {
 
     // Each step is taken, with what its placeholder stands for. The last ones make room for the removals below.
     for (line, command, ending) in [
-        ("secret create db --generate 16", "secret rotate db --generate 16", " --yes"),
         ("config create page new.txt", "config rotate page new.txt", " --yes"),
         ("service create --name web -- true", "service update web", ""),
         ("operator add ada --role viewer --out new.bundle", "operator inspect ada", ""),

@@ -40,3 +40,31 @@ fn a_missing_home_is_looked_up() {
     let output = command.args(["context", "use", "no-such-context"]).env_clear().output().unwrap();
     CommandOutput::from(output).refused(3, &["no-such-context"]);
 }
+
+#[test]
+fn a_new_value_that_would_ruin_the_old_one_is_refused() {
+    let demo = Demo::reused(&binary());
+    let value = |region: &str| format!(r#"{{"key":"sk_9fK2mQ7xLp4Rt8Wz","region":"{region}"}}"#);
+    let rotate = |text: &str, more: &[&str]| {
+        demo.feed(&[&["secret", "rotate", "mail", "-", "--yes"], more].concat(), text.as_bytes())
+    };
+    demo.feed(&["secret", "create", "mail", "-"], value("eu").as_bytes()).ok();
+    for filler in ["null\n", r#"{"error": {"code": 429}}"#, "<html>502</html>", "sk_****5Ff2"] {
+        rotate(filler, &[]).refused(7, &["would replace a real key"]);
+    }
+    rotate("Bearer sk_9fK2mQ7xLp4Rt8Wz", &["--erase-old"]).refused(7, &["still has every password and key"]);
+    rotate(&value("us"), &["--erase-old"]).refused(7, &["still has every password and key"]);
+    rotate(&value("us"), &[]).ok();
+    demo.line("secret update --retire-hook revoke mail").ok();
+    rotate(&value("eu"), &[]).refused(7, &["which the retire hook would revoke"]);
+    demo.line("secret update --retire-off mail").ok();
+    demo.line("secret create mail --generate 9").refused(7, &["secret rotate mail -`"]);
+
+    let create = ["secret", "create", "--template-driver", "golang", "vars", "-"];
+    for line in ["export A={}", "\u{feff}A={}", "A={} # key", "A=\"{}\""] {
+        let template = line.replace("{}", r#"{{ secret "mail" | systemdQuote }}"#);
+        demo.feed(&create, template.as_bytes()).refused(2, &["line 1 of the template"]);
+    }
+    demo.feed(&create, br#"A={{ secret "mail" | systemdQuote }}"#).ok();
+    demo.line("secret rotate vars --generate 9 --yes").refused(2, &["cannot be generated"]);
+}

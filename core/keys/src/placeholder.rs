@@ -126,15 +126,36 @@ impl Placeholder {
         labels: &BTreeMap<String, String>,
     ) -> Option<String> {
         let placeholder = Self::detect(new)?;
-        let is_allowed = labels.get(ALLOW_PLACEHOLDER_LABEL).is_some_and(|value| value == "true");
-        if is_allowed || current.and_then(Self::detect) == Some(placeholder) {
-            return None;
-        }
-        Some(format!(
-            "the new value {placeholder}; to store it as it is, first run `wardroom secret update --label-add \
-             {ALLOW_PLACEHOLDER_LABEL}=true {name}`"
-        ))
+        unless_allowed(&placeholder.to_string(), name, labels)
+            .filter(|_| current.and_then(Self::detect) != Some(placeholder))
     }
+
+    /// Like [`Self::refusal`], for what an example file or a failed script has in place of a key. That can be an
+    /// ordinary setting, so only ask this if the current value has a password or key.
+    pub fn filler_refusal(new: &[u8], current: &[u8], name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
+        let problem = "looks like null, changeme, an error response or a masked key, and would replace a real key";
+        unless_allowed(problem, name, labels).filter(|_| is_filler(new) && !is_filler(current))
+    }
+}
+
+fn is_filler(value: &[u8]) -> bool {
+    const WORDS: [&str; 8] = ["null", "undefined", "none", "nil", "changeme", "replaceme", "todo", "novalue"];
+    const RESPONSES: [&str; 5] = ["{error:", "{errors:", "{message:", "html", "!doctypehtml"];
+    let letters = || value.iter().filter(|byte| !b"\"'<>-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
+    let is_document = value.trim_ascii_start().starts_with(b"{") || value.trim_ascii_start().starts_with(b"<");
+    let is_one_word = !value.trim_ascii().iter().any(u8::is_ascii_whitespace);
+    WORDS.iter().any(|word| letters().eq(word.bytes()))
+        || (is_document && RESPONSES.iter().any(|start| letters().take(start.len()).eq(start.bytes())))
+        || (is_one_word && value.windows(4).any(|part| part == b"****"))
+}
+
+fn unless_allowed(problem: &str, name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
+    labels.get(ALLOW_PLACEHOLDER_LABEL).is_none_or(|value| value != "true").then(|| {
+        format!(
+            "the new value {problem}; to store it as it is, first run `wardroom secret update --label-add \
+             {ALLOW_PLACEHOLDER_LABEL}=true {name}`"
+        )
+    })
 }
 
 /// Returns whether `value` starts with `marker`, and has at least one more byte that could continue a placeholder.

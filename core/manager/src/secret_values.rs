@@ -1,8 +1,11 @@
 //! Checks, encrypts and decrypts the values of secrets, whether they come from an operator, a hook or a source.
 
+use std::collections::BTreeSet;
+
 use wardroom_api::ValueCheck;
+use wardroom_api::scan::{extract_pieces, tokens_in};
 use wardroom_ca::ForeignCertificate;
-use wardroom_keys::{Placeholder, SecretBytes, ValueContext};
+use wardroom_keys::{Placeholder, SecretBytes, ValueContext, normalize_to_utf8};
 use wardroom_state::command::{Command, NewVersion};
 use wardroom_state::model::ids::{SecretId, VersionId};
 use wardroom_state::model::secret::{EncryptedValue, Secret, Template, ValueExpiry};
@@ -89,13 +92,76 @@ pub(crate) fn check_expiry_date(value: &SecretBytes, expires_at_ms: i64) -> Resu
     Ok(())
 }
 
-/// Returns an error message if the new value is only a placeholder for a secret, and must not replace the current one.
-/// Configs and the credentials of sources are exempt, because they may legitimately refer to other stores.
-pub(crate) fn placeholder_refusal(secret: &Secret, current: &SecretBytes, new: &SecretBytes) -> Option<String> {
+/// What happens to the current value once it is replaced.
+#[derive(Clone, Copy, PartialEq)]
+pub(crate) enum OldValue {
+    Kept,
+    Erased,
+}
+
+/// Returns an error message if the new value must not replace the current one: it is only a placeholder, or it has the
+/// very keys that are about to be retired or erased. Configs and the credentials of sources are exempt.
+pub(crate) fn replacement_refusal(
+    context: &Context,
+    secret: &Secret,
+    (current, new): (&SecretBytes, &SecretBytes),
+    old_value: OldValue,
+) -> Option<String> {
     if secret.name.starts_with(CONFIG_PREFIX) || secret.name.starts_with(SOURCE_PREFIX) {
         return None;
     }
-    Placeholder::refusal(new.expose(), Some(current.expose()), &secret.name, &secret.labels)
+    let placeholder = Placeholder::refusal(new.expose(), Some(current.expose()), &secret.name, &secret.labels);
+    if placeholder.is_some() || keys_in(current).is_empty() || secret.template == Template::Golang {
+        return placeholder;
+    }
+    if let Some(refusal) = Placeholder::filler_refusal(new.expose(), current.expose(), &secret.name, &secret.labels) {
+        return Some(refusal);
+    }
+
+    // A value that differs only in its line ending is recognized as the same credential.
+    if !keeps_all_keys(current, new) || trim_value(current).equals(trim_value(new).expose()) {
+        return None;
+    }
+    let problem = "the new value still has every password and key of the current one";
+    if context.replica.read(|state| state.retire_hooks().contains_key(&secret.id)) {
+        return Some(format!(
+            "{problem}, which the retire hook would revoke; to change only the rest, an admin removes the hook for \
+             this rotation with `wardroom secret update --retire-off {}`",
+            secret.name
+        ));
+    }
+    (old_value == OldValue::Erased)
+        .then(|| format!("{problem}, so they would not be gone; replace them, or omit --erase-old"))
+}
+
+/// Whether `new` has all passwords and keys of `old`, as after an edit of another field or of the file's format.
+pub(crate) fn keeps_all_keys(old: &SecretBytes, new: &SecretBytes) -> bool {
+    let old_keys = keys_in(old);
+    !old_keys.is_empty() && old_keys.is_subset(&keys_in(new))
+}
+
+fn keys_in(value: &SecretBytes) -> BTreeSet<Vec<u8>> {
+    let mut keys = BTreeSet::new();
+    for piece in extract_pieces(trim_value(value).expose()) {
+        let mut tokens = tokens_in(&piece.whole).peekable();
+        if tokens.peek().is_none() {
+            keys.insert(piece.whole.iter().copied().filter(|byte| !b"\"'".contains(byte)).collect());
+        }
+        keys.extend(tokens.map(<[u8]>::to_vec));
+    }
+    keys
+}
+
+/// Returns the value as the `--trim` option would store it: normalized to UTF-8 text where that applies, and without
+/// trailing line endings.
+pub(crate) fn trim_value(value: &SecretBytes) -> SecretBytes {
+    let text = normalize_to_utf8(value.expose());
+    let mut bytes = text.as_ref().unwrap_or(value).expose();
+    // Remove all trailing line endings, as a hook does if it reads the value with `$(cat)`.
+    while let [start @ .., b'\n' | b'\r'] = bytes {
+        bytes = start;
+    }
+    SecretBytes::new(bytes.to_vec())
 }
 
 /// Returns warnings about a secret's new value, such as an expired certificate, for the operator to review before a
@@ -143,9 +209,28 @@ pub(super) fn decrypt(
     Ok(decrypted.value)
 }
 
-/// Refuses the value of a template unless it is UTF-8 text, because workers could not expand it.
+/// Refuses the value of a template unless it is UTF-8 text that workers can expand, and systemd can read.
 pub(crate) fn check_template(template: Template, value: &SecretBytes) -> Result<(), Failure> {
-    check_is_text(template, || std::str::from_utf8(value.expose()).is_ok())
+    let text = std::str::from_utf8(value.expose());
+    check_is_text(template, || text.is_ok())?;
+    let mut lines = text.iter().filter(|_| template == Template::Golang).flat_map(|text| text.lines());
+    match lines.position(is_invalid_for_systemd) {
+        Some(index) => Err(Failure::invalid(format!(
+            "line {} of the template must be exactly NAME={{{{ ... | systemdQuote }}}}, without export, quotes, a \
+             comment or a byte order mark; systemd would change the value, or write it to its journal",
+            index + 1
+        ))),
+        None => Ok(()),
+    }
+}
+
+/// Whether a line of a template for `EnvironmentFile=` has text around its quoted value that systemd misreads.
+fn is_invalid_for_systemd(line: &str) -> bool {
+    let Some((before, after)) = line.split_once("systemdQuote") else { return false };
+    let (name, value) = before.split_once('=').unwrap_or_default();
+    let has_invalid_name = !name.contains("{{") && name.trim().contains([' ', '\u{feff}']);
+    let is_followed = after.rsplit_once("}}").is_some_and(|(_, rest)| rest.trim_start().starts_with(['#', '"', '\'']));
+    !line.trim_start().starts_with(['#', ';']) && (has_invalid_name || is_followed || value.starts_with(['"', '\'']))
 }
 
 /// Like [`check_template`], for callers that know only whether the value is text. `is_text` is called only for

@@ -10,6 +10,7 @@ use wardroom_state::model::secret::SharedValue;
 use wardroom_view::time;
 
 use crate::context::Context;
+use crate::secret_values::trim_value;
 use crate::sources::{identities, uses};
 
 /// How many other versions are listed for one value.
@@ -47,7 +48,7 @@ pub(crate) fn as_use(state: &State, shared: &SharedValue, now_ms: i64) -> Option
 
 /// Lists the versions of all secrets that have or had `value`, with any line ending.
 pub(super) fn versions_with_value(context: &Context, value: &SecretBytes) -> Vec<(SecretId, u32)> {
-    let length = identities::trim_value(value).len();
+    let length = trim_value(value).len();
     let may_be_equal = |size: usize| size == value.len() || (length..=length + 2).contains(&size);
     let candidates: Vec<SecretId> = context.replica.read(|state| {
         let secrets = state.secrets().values();
@@ -85,7 +86,7 @@ pub(super) fn versions_in(context: &Context, id: &SecretId, value: &SecretBytes)
 
 /// The fingerprint by which a retired key is recognized in every secret.
 pub(super) fn shared_fingerprint(context: &Context, value: &SecretBytes) -> [u8; 32] {
-    context.keyring.master_key().fingerprint(&context.config.cluster_id, "retired keys", &identities::trim_value(value))
+    context.keyring.master_key().fingerprint(&context.config.cluster_id, "retired keys", &trim_value(value))
 }
 
 /// Returns why `value` must not be stored, if the hook of any secret has retired it.

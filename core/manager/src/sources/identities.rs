@@ -6,7 +6,7 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_keys::{SecretBytes, normalize_to_utf8};
+use wardroom_keys::SecretBytes;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::credential::{Identity, Kind};
 use wardroom_state::model::ids::{SecretId, VersionId};
@@ -14,7 +14,7 @@ use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::{Feature, State};
 
 use crate::context::Context;
-use crate::secret_values;
+use crate::secret_values::{self, trim_value};
 use crate::sources::requests::{SourcePath, database_path, issuing_source_path};
 
 /// Whether the cluster's format is new enough to record which database account or key each version of a secret is.
@@ -303,18 +303,6 @@ pub(super) fn decrypt_version(context: &Context, id: &SecretId, version: &Versio
 /// differ only in what `--trim` removes, such as a trailing newline, have the same fingerprint.
 pub(crate) fn key_fingerprint(context: &Context, id: &SecretId, value: &SecretBytes) -> [u8; 32] {
     context.keyring.master_key().fingerprint(&context.config.cluster_id, id.as_str(), &trim_value(value))
-}
-
-/// Returns the value as the `--trim` option would store it: normalized to UTF-8 text where that applies, and without
-/// trailing line endings.
-pub(super) fn trim_value(value: &SecretBytes) -> SecretBytes {
-    let text = normalize_to_utf8(value.expose());
-    let mut bytes = text.as_ref().unwrap_or(value).expose();
-    // Remove all trailing line endings, as a hook does if it reads the value with `$(cat)`.
-    while let [start @ .., b'\n' | b'\r'] = bytes {
-        bytes = start;
-    }
-    SecretBytes::new(bytes.to_vec())
 }
 
 /// The names of the two accounts of the database role `from`, or `None` if `from` is not a database role.

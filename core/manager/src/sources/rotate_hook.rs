@@ -5,7 +5,8 @@ use wardroom_state::model::secret::{Schedule, Secret};
 
 use crate::context::Context;
 use crate::hooks::OldValue;
-use crate::sources::{equal_values, identities, requests};
+use crate::secret_values::{keeps_all_keys, trim_value};
+use crate::sources::{equal_values, requests};
 use crate::wire::error::Failure;
 
 /// Returns the value that the hook has created. The caller must store it, or [`discard`] it.
@@ -26,7 +27,9 @@ pub(crate) async fn run(context: &Context, secret: &Secret) -> Result<SecretByte
 /// Retires a key that the hook has created but that will not be stored, because nobody else knows of it. Returns the
 /// result as the end of a sentence.
 pub(crate) async fn discard(context: &Context, secret: &Secret, output: &SecretBytes) -> String {
-    if identities::trim_value(output).is_empty() || !equal_values::versions_with_value(context, output).is_empty() {
+    let current = requests::current_value(context, &secret.id).ok().flatten();
+    let is_in_use = current.is_some_and(|current| keeps_all_keys(&current, output));
+    if is_in_use || trim_value(output).is_empty() || !equal_values::versions_with_value(context, output).is_empty() {
         return String::new();
     }
     let hook = context.replica.read(|state| state.retire_hooks().get(&secret.id).map(|hook| hook.name.clone()));

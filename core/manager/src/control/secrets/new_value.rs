@@ -50,8 +50,9 @@ pub(super) fn plan_checks(
     }
 
     let Ok(Some(current)) = sources::current_value(context, id) else { return checks };
+    let old_value = if erase_old { secret_values::OldValue::Erased } else { secret_values::OldValue::Kept };
     if let Some(secret) = context.replica.read(|state| state.secrets().get(id).cloned())
-        && let Some(text) = secret_values::placeholder_refusal(&secret, &current, new_value)
+        && let Some(text) = secret_values::replacement_refusal(context, &secret, (&current, new_value), old_value)
     {
         checks.push(new_check(CheckLevel::Blocked, text));
     }

@@ -167,6 +167,9 @@ async fn obtain_rotation_value(
         (reply.value, origin)
     };
 
+    if secret.template == Template::Golang && origin == ValueOrigin::Generated {
+        return Err(Failure::invalid("a template cannot be generated; rotate the secrets that it inserts instead"));
+    }
     check_template(secret.template, &bytes)?;
     let fingerprint = call.keyring.master_key().fingerprint(&call.config.cluster_id, secret.id.as_str(), &bytes);
     Ok(RotationValue { bytes, origin, fingerprint, expires_at_ms, earlier_version })
