@@ -35,7 +35,8 @@ fn the_fixes_for_services_work() {
     let create = "service create --name web --update-monitor 1s --secret source=db,on-change=swap -- sh -c";
     manager.run(&create.split(' ').chain([script.as_str()]).collect::<Vec<_>>()).ok();
     manager.feed(&["secret", "rotate", "db", "-", "--yes"], b"two").ok();
-    line(manager, "secret revoke db --yes");
+    line(manager, "secret revoke db@2 --yes");
+    line(manager, "secret revoke db@1 --yes");
     // A restart would leave the service without a task.
     assert_eq!(begins(manager, "earlier-value/web/db")["command"], "wardroom why web db");
     assert!(manager.run(&["why", "web", "db"]).out.contains("secret rotate db FILE"));

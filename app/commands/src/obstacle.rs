@@ -181,7 +181,8 @@ fn list_versions_hint(kind: ObjectKind, name: &str) -> String {
 fn in_use_hint(kind: ObjectKind, name: &str, users: &[String]) -> String {
     let commands: Vec<String> = users.iter().take(USERS_MAX).map(|user| release_command(kind, name, user)).collect();
     let others = if users.len() > USERS_MAX { ", and the same for the others" } else { "" };
-    format!("first run {}{others}", commands.join(" and "))
+    let effect = if kind == ObjectKind::Secret { "; a program or template that needs the file then fails" } else { "" };
+    format!("first run {}{others}{effect}", commands.join(" and "))
 }
 
 /// Returns a command line that makes `user` stop using the object `name`. The user is a secret if the object is a

@@ -169,11 +169,6 @@ impl Definition {
         uri.scheme_str() == Some("http") && !uri.host().is_some_and(is_local)
     }
 
-    /// Whether programs need the database's CA to use the credentials.
-    pub fn issues_verify_full(&self) -> bool {
-        self.client_sslmode == Some(SslMode::VerifyFull) && crate::database::requires_tls(self)
-    }
-
     /// The public certificate of a CA for services, in PEM. Returns `None` for other kinds of sources.
     pub fn ca_certificate(&self) -> Option<String> {
         crate::service_ca::ca_certificate(self)

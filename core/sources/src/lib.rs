@@ -30,7 +30,7 @@ use futures_util::future::BoxFuture;
 use wardroom_keys::{SecretBytes, normalize_to_utf8};
 
 pub use database::inspection::Inspection;
-pub use database::{account_in, account_names, disable_sql, end_sessions_sql, server_in};
+pub use database::{account_in, account_names, disable_sql, end_sessions_sql, issues_verify_full, server_in};
 pub use definition::{Definition, DefinitionError, Key, Kind, SslMode, has_credentials};
 pub use error::SourceError;
 use http_client::HttpClient;

@@ -43,7 +43,7 @@ pub(crate) fn split_field(path: &str) -> (&str, Option<&str>) {
     }
 }
 
-/// Makes external text safe for a message: escapes everything but letters and printable ASCII, and keeps at most 200 bytes.
+/// Makes external text safe for a message: escapes all but letters and printable ASCII, and keeps 200 bytes.
 pub(crate) fn sanitize(text: &str) -> String {
     let mut line = String::new();
     for character in text.chars().take(200) {

@@ -74,6 +74,12 @@ pub fn is_verified_in_all_tasks(view: &ClusterView, tasks: &[&Task], grant: &Gra
     !tasks.is_empty() && count_verified_tasks(view, tasks, grant, version) == tasks.len()
 }
 
+/// Whether new tasks of some service would wait, because the secret is granted but has no value.
+pub fn awaits_value(view: &ClusterView, secret: &wardroom_api::v1::Secret) -> bool {
+    let mut grants = view.services.values().flat_map(of_service);
+    secret.current == 0 && grants.any(|grant| grant.secret_id == secret.id)
+}
+
 /// The name of a service that would lose its file if this version were revoked.
 pub(crate) fn service_that_pins<'a>(view: &'a ClusterView, secret_id: &str, version: u32) -> Option<&'a str> {
     let mut specs = view.services.values().flat_map(|service| &service.spec);

@@ -273,15 +273,9 @@ fn swapped_arguments_hint(command: &Noun) -> Option<String> {
         .then(|| format!("the name comes before the file: `wardroom {command_path} NAME {}`", quoted(name)))
 }
 
-/// Returns the arguments that supplied the value in the failed command, such as `--generate 32` or a file name. A
-/// suggested command can then repeat them.
+/// Returns the arguments that supplied the value in the failed command, such as a file name. A suggested command can
+/// then repeat them. `--generate` is not repeated, because the existing secret may hold a provider's key.
 fn value_arguments(command: &Noun, session: &Session) -> Option<String> {
-    if let Noun::Secret(Secret::Create(create)) = command
-        && let Some(length) = create.source.generate
-    {
-        return Some(format!("--generate {length}"));
-    }
-
     let file = name_and_file(command)?.file;
     // We only repeat the argument if it is a regular file. A pipe can't be read a second time, and anything else may be
     // a secret value that the user typed by mistake.

@@ -9,6 +9,7 @@ use wardroom_api::v1::{CredentialStage, Secret};
 use wardroom_report::{Exit, Report};
 use wardroom_view::backups::{self, BackupWithValue};
 use wardroom_view::exposure::remains;
+use wardroom_view::grants::awaits_value;
 use wardroom_view::{Capabilities, copies, credentials, format, secrets};
 
 use super::{Verdict, VerdictInputs};
@@ -106,11 +107,11 @@ pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, se
         files_in_use.into_iter().partition(|file| remains::can_restart_readers(inputs.view, file));
     let tasks: BTreeSet<String> =
         restartable.iter().map(|file| format::with_hostnames(inputs.view, &file.task_name)).collect();
-    let has_other_value = inputs.view.secrets.get(secret_id).is_some_and(|secret| secret.current != 0);
     if !tasks.is_empty() {
         let tasks = copies::abbreviated_list(&Vec::from_iter(tasks));
         verdict.note(NoteLevel::Warning, format!("restart the running programs that have read the value: {tasks}"));
-        let condition = if has_other_value { "" } else { ", but new tasks wait until the secret has a value" };
+        let is_blocked = inputs.view.secrets.get(secret_id).is_some_and(|secret| awaits_value(inputs.view, secret));
+        let condition = if is_blocked { ", but new tasks wait until the secret has a value" } else { "" };
         let text = format!("`wardroom service update --force SERVICE` restarts those of a service{condition}");
         verdict.note(NoteLevel::Info, text);
     }
@@ -118,6 +119,7 @@ pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, se
     let programs: BTreeSet<String> = others.iter().map(|file| remains::describe_readers(inputs.view, file)).collect();
     if !programs.is_empty() {
         let programs = copies::abbreviated_list(&Vec::from_iter(programs));
+        let has_other_value = inputs.view.secrets.get(secret_id).is_some_and(|secret| secret.current != 0);
         let action = remains::action_for_host_programs(has_other_value);
         verdict.note(NoteLevel::Warning, format!("{action} the programs that may still have the value: {programs}"));
     }

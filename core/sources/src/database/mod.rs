@@ -23,7 +23,7 @@ use std::time::Duration;
 use wardroom_keys::SecretBytes;
 use zeroize::Zeroizing;
 
-use crate::{Definition, Key, Kind, NewValue, NewValueRequest, SourceError, SourceRequest, sanitize};
+use crate::{Definition, Key, Kind, NewValue, NewValueRequest, SourceError, SourceRequest, SslMode, sanitize};
 use credentials::RolePath;
 use server::{Server, Tls};
 
@@ -141,7 +141,12 @@ pub fn end_sessions_sql(definition: &Definition, account: &str) -> String {
     }
 }
 
-pub(crate) fn requires_tls(definition: &Definition) -> bool {
+/// Whether programs need the database's CA to use the credentials.
+pub fn issues_verify_full(definition: &Definition) -> bool {
+    definition.client_sslmode == Some(SslMode::VerifyFull) && requires_tls(definition)
+}
+
+fn requires_tls(definition: &Definition) -> bool {
     Server::of(definition).is_ok_and(|server| server.tls == Tls::Always)
 }
 
@@ -374,7 +379,7 @@ fn replace_control_characters(text: &str) -> String {
 
 fn missing_role_error(role: &str) -> SourceError {
     SourceError::missing(format!(
-        "role {role} does not exist; create it with the privileges that your programs need: CREATE ROLE {role}"
+        "role {role} does not exist; create it with the privileges that your programs need: CREATE ROLE \"{role}\""
     ))
 }
 

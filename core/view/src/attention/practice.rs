@@ -29,7 +29,10 @@ pub(super) fn add_findings(view: &ClusterView, monitoring: &Monitoring, now_ms: 
     if has_unix_users && view.cluster.as_ref().is_some_and(|cluster| !cluster.refuses_group_admins) {
         findings
             .add(Severity::Advice, Check::GroupAdmins, "members of the socket's group are admins", About::Operators)
-            .why("a member with no role has full access, even if the cause is a misspelled user name; first give yourself a role, unless you are root")
+            .why(
+                "a member with no role has full access, even if the cause is a misspelled user name; first give \
+                 yourself a role, unless you are root",
+            )
             .command("wardroom swarm update --group-admins=false");
     }
 

@@ -281,7 +281,7 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
         return step;
     }
     let action = remains::action_for_host_programs(secret.current != 0);
-    if secret.current == 0 && !services.is_empty() {
+    if !services.is_empty() && grants::awaits_value(view, secret) {
         // A new task would wait for a value, so a restart would stop the service.
         step.detail = format!("{}; give the secret a new value, or stop that", step.detail);
         (step.command, step.is_rotation) = (format!("wardroom secret rotate {}", secret.name), true);

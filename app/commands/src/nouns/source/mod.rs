@@ -374,7 +374,7 @@ async fn test_definition(name: &str, definition: &Definition, session: &Session)
     for (_, option) in OPTIONAL_SETTINGS.iter().filter(|(key, _)| answer.dropped.iter().any(|dropped| dropped == key)) {
         session.output.warn(&format!("the source loses its {option}; to keep that, repeat this command with it"));
     }
-    if definition.issues_verify_full() {
+    if wardroom_sources::issues_verify_full(definition) {
         session.output.note(
             "the credentials have sslmode=verify-full, so programs need the server's CA, as in PGSSLROOTCERT; \
              --client-sslmode changes that",
