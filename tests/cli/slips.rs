@@ -49,11 +49,14 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
         demo.feed(&[&["secret", "rotate", "mail", "-", "--yes"], more].concat(), text.as_bytes())
     };
     demo.feed(&["secret", "create", "mail", "-"], value("eu").as_bytes()).ok();
-    for filler in ["null\n", r#"{"error": {"code": 429}}"#, "<html>502</html>", "sk_****5Ff2"] {
+    for filler in ["null\n", "$NEW_KEY", r#"{"error": {"code": 429}}"#, "<html>502</html>", "sk_****5Ff2"] {
         rotate(filler, &[]).refused(7, &["would replace a real key"]);
     }
     rotate("Bearer sk_9fK2mQ7xLp4Rt8Wz", &["--erase-old"]).refused(7, &["still has every password and key"]);
     rotate(&value("us"), &["--erase-old"]).refused(7, &["still has every password and key"]);
+    let two_keys = |other: &str| format!("A=sk_9fK2mQ7xLp4Rt8Wz\nB={other}");
+    rotate(&two_keys("Zq8vT2mB"), &[]).ok();
+    rotate(&two_keys("Pk38dVn5"), &["--erase-old"]).refused(0, &["keeps 1 of the 2 passwords and keys"]);
     rotate(&value("us"), &[]).ok();
     demo.line("secret update --retire-hook revoke mail").ok();
     rotate(&value("eu"), &[]).refused(7, &["which the retire hook would revoke"]);
@@ -65,6 +68,6 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
         let template = line.replace("{}", r#"{{ secret "mail" | systemdQuote }}"#);
         demo.feed(&create, template.as_bytes()).refused(2, &["line 1 of the template"]);
     }
-    demo.feed(&create, br#"A={{ secret "mail" | systemdQuote }}"#).ok();
+    demo.feed(&create, br#"A={{ secret "mail" }}"#).refused(0, &["add | systemdQuote"]);
     demo.line("secret rotate vars --generate 9 --yes").refused(2, &["cannot be generated"]);
 }

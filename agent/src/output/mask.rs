@@ -204,8 +204,29 @@ fn spellings(value: &[u8]) -> Vec<SecretBytes> {
             push_in_pieces(hex.as_bytes(), &mut patterns);
             push_in_pieces(hex.to_ascii_uppercase().as_bytes(), &mut patterns);
         }
+        for text in embedded_spellings(trimmed) {
+            push_in_pieces(text.as_bytes(), &mut patterns);
+        }
     }
     patterns
+}
+
+/// How a value appears in a URL, and in the base64 of a longer text, such as `user:VALUE` in an HTTP header.
+fn embedded_spellings(value: &[u8]) -> BTreeSet<String> {
+    let escape = |&byte: &u8| match byte {
+        b'-' | b'_' | b'.' | b'~' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => char::from(byte).to_string(),
+        _ => format!("%{byte:02X}"),
+    };
+    let mut texts = BTreeSet::from([value.iter().map(escape).collect()]);
+    for offset in 0..3 {
+        // Each character has six bits. Those at the ends also depend on the text around the value.
+        let own_characters = usize::div_ceil(offset * 8, 6)..(offset + value.len()) * 8 / 6;
+        for engine in [STANDARD_NO_PAD, URL_SAFE_NO_PAD] {
+            texts.insert(engine.encode([&[0; 2][..offset], value].concat())[own_characters.clone()].to_owned());
+        }
+    }
+    texts.retain(|text: &String| text.len() >= VALUE_LINE_BYTES_MIN);
+    texts
 }
 
 /// Appends `text` to `patterns`, split into pieces of at most [`PIECE_BYTES`].
@@ -313,6 +334,16 @@ mod tests {
         assert_eq!(hidden(&[b"c4n4ry"], b"YzRuNHJ5"), "•••••");
         assert_eq!(hidden(&[b"c4n4ry!"], b"basic YzRuNHJ5IQ=="), "basic •••••==");
         assert_eq!(hidden(&[b"c4n4ry"], b"63346e347279 63346E347279"), "••••• •••••");
+    }
+
+    #[test]
+    fn a_value_is_masked_inside_an_encoded_text() {
+        assert_eq!(hidden(&[b"Pa1s+w/9Zq"], b"pg://app:Pa1s%2Bw%2F9Zq@db"), "pg://app:•••••@db");
+        for user in ["ab:", "api:", "user:"] {
+            let header = STANDARD_NO_PAD.encode(format!("{user}Zq8vT2mBx4Kd77Lm:"));
+            let masked = hidden(&[b"Zq8vT2mBx4Kd77Lm"], header.as_bytes());
+            assert!(masked.replace(BULLETS, "").len() <= 10, "{masked}");
+        }
     }
 
     #[test]

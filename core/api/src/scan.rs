@@ -266,6 +266,15 @@ fn split_settings<'t>(default_name: &'t str, line: &'t str) -> Vec<(&'t str, &'t
     if let Some(password) = password_in_login_file(line) {
         return vec![(NO_NAME, password)];
     }
+    if line.starts_with('<') && line.contains("</") {
+        // In XML, an element's name and text are a setting, and so is each attribute.
+        let elements = line.split('<').filter_map(|element| element.split_once('>'));
+        let settings = elements.flat_map(|(tag, text)| {
+            let attributes = tag.split(' ').filter_map(parse_setting);
+            attributes.chain([(tag.split(' ').next().unwrap_or(tag), text)])
+        });
+        return settings.collect();
+    }
     let separator = if line.contains(';') { ';' } else { ' ' };
 
     // A value may contain the separator, so split the line only where another setting follows.
@@ -477,6 +486,7 @@ mod tests {
             ("db-1.internal:5432:*:app:Zq8:vT2mB", &["Zq8:vT2mB"]),
             ("machine git.example login app password Zq8vT2mB", &["Zq8vT2mB"]),
             ("//npm.example/:_authToken=Zq8vT2mB", &["Zq8vT2mB"]),
+            ("<server><username>app_7Kx2</username><password>Zq8vT2mB</password></server>", &["Zq8vT2mB"]),
             ("nats://Yq8vT2mBx4Kd77LmPq91@mq-1.internal", &["Yq8vT2mBx4Kd77LmPq91"]),
             ("amqp://shop_backend_1:Zq8vT2mB@mq/?app=Shop2024&key=Yq8vT2mBx4Kd77Lm", &["Zq8vT2mB", "Yq8vT2mBx4Kd77Lm"]),
         ] {

@@ -133,7 +133,7 @@ impl Placeholder {
     /// Like [`Self::refusal`], for what an example file or a failed script has in place of a key. That can be an
     /// ordinary setting, so only ask this if the current value has a password or key.
     pub fn filler_refusal(new: &[u8], current: &[u8], name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
-        let problem = "looks like null, changeme, an error response or a masked key, and would replace a real key";
+        let problem = "looks like null, changeme, a $VARIABLE, an error or a masked key, and would replace a real key";
         unless_allowed(problem, name, labels).filter(|_| is_filler(new) && !is_filler(current))
     }
 }
@@ -144,8 +144,11 @@ fn is_filler(value: &[u8]) -> bool {
     let letters = || value.iter().filter(|byte| !b"\"'<>-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
     let is_document = value.trim_ascii_start().starts_with(b"{") || value.trim_ascii_start().starts_with(b"<");
     let is_one_word = !value.trim_ascii().iter().any(u8::is_ascii_whitespace);
+    let is_name = |name: &[u8]| name.iter().all(|byte| byte.is_ascii_uppercase() || b"_{}".contains(byte));
+    let is_variable = value.trim_ascii().strip_prefix(b"$").is_some_and(is_name);
     WORDS.iter().any(|word| letters().eq(word.bytes()))
         || (is_document && RESPONSES.iter().any(|start| letters().take(start.len()).eq(start.bytes())))
+        || is_variable
         || (is_one_word && value.windows(4).any(|part| part == b"****"))
 }
 

@@ -140,7 +140,7 @@ pub(crate) fn keeps_all_keys(old: &SecretBytes, new: &SecretBytes) -> bool {
     !old_keys.is_empty() && old_keys.is_subset(&keys_in(new))
 }
 
-fn keys_in(value: &SecretBytes) -> BTreeSet<Vec<u8>> {
+pub(crate) fn keys_in(value: &SecretBytes) -> BTreeSet<Vec<u8>> {
     let mut keys = BTreeSet::new();
     for piece in extract_pieces(trim_value(value).expose()) {
         let mut tokens = tokens_in(&piece.whole).peekable();

@@ -71,6 +71,13 @@ pub struct RotationSchedule {
     pub retire_after: Option<Duration>,
 }
 
+/// Whether a template has a line such as `TOKEN={{ secret "token" }}`.
+fn inserts_unquoted_variable(template: &v1::Value) -> bool {
+    let Some(v1::value::Source::Bytes(bytes)) = &template.source else { return false };
+    let mut settings = std::str::from_utf8(bytes).unwrap_or_default().lines().filter_map(|line| line.split_once("={{"));
+    settings.any(|(name, action)| !name.contains(char::is_lowercase) && !action.contains("systemdQuote"))
+}
+
 /// `secret create`: checks that the cluster supports the options, reads the value, has the plan approved, and stores
 /// the secret.
 pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), Report> {
@@ -94,7 +101,11 @@ pub async fn create(create: &SecretCreate, session: &mut Session) -> Result<(), 
     if let Some(value) = &value {
         secret_value::note_certificate(value, session.target.capabilities(), &session.output);
     }
-    if create.source.file.as_ref().is_some_and(|file| file.ends_with(".env")) {
+    if create.template_driver.is_some() {
+        if value.as_ref().is_some_and(inserts_unquoted_variable) {
+            session.output.note("for a unit's EnvironmentFile=, add | systemdQuote, or systemd changes some values");
+        }
+    } else if create.source.file.as_ref().is_some_and(|file| file.ends_with(".env")) {
         session.output.note("the whole file becomes one secret; `wardroom env import NAME FILE` stores each variable");
     }
     note_if_expired(create.expires, &session.output);

@@ -56,6 +56,17 @@ pub(super) fn plan_checks(
     {
         checks.push(new_check(CheckLevel::Blocked, text));
     }
+    if erase_old || context.replica.read(|state| state.retire_hooks().contains_key(id)) {
+        let old_keys = secret_values::keys_in(&current);
+        let (kept, all) = (old_keys.intersection(&secret_values::keys_in(new_value)).count(), old_keys.len());
+        if (1..all).contains(&kept) {
+            let problem = format!(
+                "keeps {kept} of the {all} passwords and keys of the old one; replace those too if they have leaked, \
+                 or if a retire hook would revoke them"
+            );
+            checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string()));
+        }
+    }
     if has_private_key(&current) && !has_private_key(new_value) {
         let problem = "has no private key, but the current value has one; check that no file was missing";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
