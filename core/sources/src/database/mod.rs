@@ -241,13 +241,10 @@ fn choose_unused_account<'a>(
     let Some(current_account) = accounts.iter().find(|account| account.name == current_name) else {
         return Err(unknown_value_error(role));
     };
-    if current_account.is_enabled {
-        Ok(other_account(accounts, current_account))
-    } else {
-        // The current value names a disabled account. That happens when the cluster was restored from a backup, so that
-        // the value is out of date. Programs then use the other account, and the disabled one is free.
-        Ok(current_account)
-    }
+    let other = other_account(accounts, current_account);
+    // After a restore from a backup, the value may be out of date: its account is disabled, and programs use the other.
+    // If both are disabled, an admin has locked the current one, whose sessions must still be ended.
+    Ok(if other.is_enabled && !current_account.is_enabled { current_account } else { other })
 }
 
 fn other_account<'a>([first, second]: &'a [Account; 2], account: &Account) -> &'a Account {
@@ -292,7 +289,8 @@ pub(crate) async fn disable(request: &SourceRequest<'_>, path: &str, name: &str)
     match account.owner {
         Owner::Wardroom => {}
         Owner::PossiblyWardroom if account.is_enabled => return Err(unknown_owner_error(name, &manual_sql)),
-        Owner::NoSuchAccount | Owner::SomebodyElse | Owner::PossiblyWardroom => return Ok(()),
+        Owner::NoSuchAccount => return check_is_not_renamed(request, &role_path, name).await,
+        Owner::SomebodyElse | Owner::PossiblyWardroom => return Ok(()),
     }
 
     match role_path.engine {
@@ -304,6 +302,20 @@ pub(crate) async fn disable(request: &SourceRequest<'_>, path: &str, name: &str)
         return Err(format!("{name} can still log in; run: {manual_sql}").into());
     }
     Ok(())
+}
+
+/// Fails if the missing account `name` may still exist under another name, where its password would go on working.
+async fn check_is_not_renamed(
+    request: &SourceRequest<'_>,
+    role_path: &RolePath<'_>,
+    name: &str,
+) -> Result<(), SourceError> {
+    let marked = match role_path.engine {
+        Engine::Postgres => postgres::marked_accounts(request, role_path.role).await?,
+        Engine::Mariadb => mariadb::marked_accounts(request, role_path.role).await?,
+    };
+    let Some(renamed) = marked.iter().find(|account| !role_path.has_account(account)) else { return Ok(()) };
+    Err(format!("{name} seems to have been renamed to {}; rename it back, or drop it", sanitize(renamed)).into())
 }
 
 /// Ends the sessions of a disabled account, and returns how many there were. Somebody else's account is left alone.

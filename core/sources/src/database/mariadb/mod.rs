@@ -53,6 +53,16 @@ pub(super) async fn look_up_accounts(
     Ok([first, second])
 }
 
+/// The accounts that wardroom has created for `role`, whatever their names are now. A host other than `%` is appended.
+pub(super) async fn marked_accounts(request: &SourceRequest<'_>, role: &str) -> Result<Vec<String>, SourceError> {
+    let query =
+        format!("SELECT User, Host FROM mysql.global_priv WHERE JSON_VALUE(Priv, '$.{OWNERSHIP_MARK}') = '{role}'");
+    let mut connection = Connection::log_in_as_source(request).await?;
+    let rows = connection.rows(&query).await?;
+    connection.close().await;
+    Ok(rows.into_iter().map(|[user, host]| if host == "%" { user } else { format!("{user}@{host}") }).collect())
+}
+
 /// Reads the state of an account from the server's catalog, and determines who has created it. The account is
 /// wardroom's if its [`OWNERSHIP_MARK`] field or its default role is `role`. Mere membership in the role leaves the
 /// owner unknown.

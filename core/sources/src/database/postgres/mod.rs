@@ -39,6 +39,15 @@ pub(super) async fn look_up_accounts(
     Ok([first, second])
 }
 
+/// The members of `role` that wardroom has created, whatever their names are now.
+pub(super) async fn marked_accounts(request: &SourceRequest<'_>, role: &str) -> Result<Vec<String>, SourceError> {
+    let query = format!(
+        "SELECT pg_get_userbyid(member) FROM pg_auth_members \
+         WHERE pg_get_userbyid(roleid) = '{role}' AND shobj_description(member, 'pg_authid') = '{OWNERSHIP_MARK}'"
+    );
+    Connection::log_in_as_source(request).await?.column(&query).await
+}
+
 /// Reads the state of an account from the server's catalog, and determines who has created it.
 async fn query_account(connection: &Connection, role: &str, name: &str) -> Result<Account, SourceError> {
     // wardroom recognizes its accounts by their comment. The last column says whether an account without that comment

@@ -13,7 +13,7 @@ async fn accounts_behave_like_their_role_until_they_are_disabled() {
 
     admin.run("CREATE ROLE app; GRANT SELECT ON shop.* TO app").await;
     admin.run(fix(&secret("app").test().await.unwrap_err().text, "may not manage")).await;
-    for role in ["taken", "owner", "reader", "marked", "brief"] {
+    for role in ["taken", "owner", "reader", "marked", "brief", "moved"] {
         admin.run(&format!("CREATE ROLE {role}; GRANT SELECT ON shop.* TO {role}")).await;
         admin.run(&format!("GRANT {role} TO keeper WITH ADMIN OPTION")).await;
     }
@@ -21,6 +21,8 @@ async fn accounts_behave_like_their_role_until_they_are_disabled() {
 
     super::a_disabled_account_loses_its_password_and_its_sessions(secret("app"), admin).await;
     super::a_foreign_account_is_left_alone(secret("taken")).await;
+    let rename = "RENAME USER moved_1 TO moved_1@localhost";
+    super::an_account_that_an_admin_has_changed_is_not_forgotten(secret("moved"), admin, rename).await;
     let mut owner = secret("owner");
     a_rotation_breaks_no_object(&mut owner, admin).await;
     a_session_in_a_routine_is_not_taken_for_its_definer(&mut owner, admin).await;
@@ -128,6 +130,7 @@ async fn an_account_cannot_remove_its_mark(mut secret: Secret<'_>, admin: &mut C
     secret.program().await.run("SET DEFAULT ROLE NONE").await;
     secret.disable("marked_1").await.unwrap();
     assert!(!secret.can_log_in(&value).await);
+    secret.current = None;
     secret.rotate().await;
     assert_eq!(secret.program().await.run("SELECT CURRENT_ROLE()").await, "marked");
 

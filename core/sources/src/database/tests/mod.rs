@@ -133,6 +133,24 @@ async fn a_disabled_account_loses_its_password_and_its_sessions(mut secret: Secr
     until("the statement for admins ends the session", async || session.ask("SELECT 1").await.is_err()).await;
 }
 
+/// `rename` is the statement that gives the role's first account another name or host.
+async fn an_account_that_an_admin_has_changed_is_not_forgotten(
+    mut secret: Secret<'_>,
+    admin: &mut Client,
+    rename: &str,
+) {
+    secret.rotate().await;
+    let first = secret.account();
+    let _intruder = secret.program().await;
+    admin.run(&crate::disable_sql(&secret.source, &first)).await;
+    secret.rotate().await;
+    assert_ne!(secret.account(), first, "its sessions would count as those of the new value");
+    assert_eq!(secret.end_sessions(&first).await, Ok(1));
+
+    admin.run(rename).await;
+    assert!(secret.disable(&first).await.unwrap_err().text.contains("seems to have been renamed to moved_"));
+}
+
 /// The caller has created an account with the name of the role's second account, which therefore is not wardroom's.
 async fn a_foreign_account_is_left_alone(mut secret: Secret<'_>) {
     let name = format!("{}_2", secret.role);

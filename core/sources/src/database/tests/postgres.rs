@@ -9,7 +9,7 @@ async fn accounts_behave_like_their_role_until_they_are_disabled() {
     let Some(server) = TestServer::postgres() else { return };
     let admin = &mut server.admin().await;
     admin.run(&format!("CREATE ROLE keeper LOGIN CREATEROLE PASSWORD '{PASSWORD}'")).await;
-    for role in ["idle", "app", "taken", "tuned", "tenant", "held", "late", "dropped", "owner", "brief"] {
+    for role in ["idle", "app", "taken", "tuned", "tenant", "held", "late", "dropped", "owner", "brief", "moved"] {
         admin.run(&format!("CREATE ROLE {role}; GRANT {role} TO keeper WITH ADMIN OPTION")).await;
     }
     admin.run(&format!("CREATE ROLE taken_2 LOGIN IN ROLE taken PASSWORD '{PASSWORD}'")).await;
@@ -18,6 +18,8 @@ async fn accounts_behave_like_their_role_until_they_are_disabled() {
     no_right_is_needed_without_sessions(secret("idle"), admin).await;
     super::a_disabled_account_loses_its_password_and_its_sessions(secret("app"), admin).await;
     super::a_foreign_account_is_left_alone(secret("taken")).await;
+    let rename = "ALTER ROLE moved_1 RENAME TO moved_old";
+    super::an_account_that_an_admin_has_changed_is_not_forgotten(secret("moved"), admin, rename).await;
     the_settings_of_the_role_apply(secret("tuned"), admin).await;
     a_setting_that_cannot_be_copied_refuses_the_rotation(secret("tenant"), admin).await;
     an_open_transaction_does_not_keep_an_account_enabled(secret("held")).await;
@@ -119,7 +121,7 @@ async fn sessions_of_a_dropped_account_are_reported(mut secret: Secret<'_>, admi
     admin.run(fix(&secret.end_sessions("dropped_1").await.unwrap_err().text, "dropped account")).await;
     until("no session is left", async || secret.end_sessions("dropped_1").await == Ok(0)).await;
     secret.rotate().await;
-    assert_eq!(secret.account(), "dropped_1");
+    assert_eq!(secret.account(), "dropped_2");
 }
 
 async fn the_defaults_of_a_database_do_not_keep_an_account_enabled(mut secret: Secret<'_>, admin: &mut Client) {
