@@ -287,8 +287,10 @@ fn a_key_is_refused_while_its_hook_is_retiring_it() {
 #[test]
 fn a_rotation_without_a_value_runs_the_rotate_hook_and_its_plan_does_not() {
     let demo = demo();
-    put_hook(&demo, "make", &format!("echo run >>{}/runs; printf made >&3", demo.dir.display()));
+    put_hook(&demo, "make", "echo >&3");
     demo.line("secret update --max-age 90d --rotate-hook make key").ok();
+    demo.line("secret rotate key --yes").refused(7, &["contains only whitespace"]);
+    put_hook(&demo, "make", &format!("echo run >>{}/runs; printf made >&3", demo.dir.display()));
     assert!(demo.line("secret rotate key --plan").err.contains("hook make will run"));
     demo.line("secret rotate key --erase-old --yes").ok();
     assert_eq!(fs::read_to_string(demo.dir.join("runs")).unwrap(), "run\n");

@@ -83,7 +83,7 @@ impl ForeignCertificate {
         if certificates.leaves().iter().any(|leaf| leaf.not_before_ms > now_ms.saturating_add(CLOCK_SKEW_MS)) {
             problems.push(CertificateProblem::NotYetValid);
         }
-        if certificates.has_unreadable {
+        if certificates.has_unreadable || (!certificates.list.is_empty() && has_joined_pem_lines(value)) {
             problems.push(CertificateProblem::Unreadable);
         }
         if !certificates.list.is_empty()
@@ -94,6 +94,12 @@ impl ForeignCertificate {
         }
         problems
     }
+}
+
+/// Whether a PEM file has lost line breaks, as by `echo $PEM`. This module reads such a file, but OpenSSL does not.
+fn has_joined_pem_lines(value: &[u8]) -> bool {
+    let mut lines = std::str::from_utf8(value).unwrap_or_default().lines();
+    lines.any(|line| line.starts_with("-----") && line.matches("-----").count() > 2 && !line.contains('\\'))
 }
 
 /// The fields of a parsed certificate that this module needs.
@@ -435,6 +441,7 @@ mod tests {
             (web.pem.clone(), 2031, Some(CertificateProblem::Expired { issuer: None })),
             (web.pem.clone(), 2024, Some(CertificateProblem::NotYetValid)),
             (web.pem[..200].to_owned(), 2026, Some(CertificateProblem::Unreadable)),
+            (format!("{}{}", web.key.trim_end(), web.pem), 2026, Some(CertificateProblem::Unreadable)),
             (format!("{}{}", web.pem, other.key), 2026, Some(CertificateProblem::WrongKey)),
         ] {
             assert_eq!(ForeignCertificate::problems(text.as_bytes(), ms(year)), Vec::from_iter(expected));

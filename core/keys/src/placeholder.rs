@@ -139,14 +139,15 @@ impl Placeholder {
 }
 
 fn is_filler(value: &[u8]) -> bool {
-    const WORDS: [&str; 8] = ["null", "undefined", "none", "nil", "changeme", "replaceme", "todo", "novalue"];
+    const WORDS: &str =
+        "null undefined none nil changeme replaceme todo novalue redacted sensitive sensitivevalue masked";
     const RESPONSES: [&str; 5] = ["{error:", "{errors:", "{message:", "html", "!doctypehtml"];
-    let letters = || value.iter().filter(|byte| !b"\"'<>-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
+    let letters = || value.iter().filter(|byte| !b"\"'<>[]()-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
     let is_document = value.trim_ascii_start().starts_with(b"{") || value.trim_ascii_start().starts_with(b"<");
     let is_one_word = !value.trim_ascii().iter().any(u8::is_ascii_whitespace);
     let is_name = |name: &[u8]| name.iter().all(|byte| byte.is_ascii_uppercase() || b"_{}".contains(byte));
     let is_variable = value.trim_ascii().strip_prefix(b"$").is_some_and(is_name);
-    WORDS.iter().any(|word| letters().eq(word.bytes()))
+    WORDS.split(' ').any(|word| letters().eq(word.bytes()))
         || (is_document && RESPONSES.iter().any(|start| letters().take(start.len()).eq(start.bytes())))
         || is_variable
         || (is_one_word && value.windows(4).any(|part| part == b"****"))

@@ -110,6 +110,9 @@ pub(crate) fn replacement_refusal(
     if secret.name.starts_with(CONFIG_PREFIX) || secret.name.starts_with(SOURCE_PREFIX) {
         return None;
     }
+    if is_blank(new) && !is_blank(current) {
+        return Some("the new value contains only whitespace; check what has produced it".to_owned());
+    }
     let placeholder = Placeholder::refusal(new.expose(), Some(current.expose()), &secret.name, &secret.labels);
     if placeholder.is_some() || keys_in(current).is_empty() || secret.template == Template::Golang {
         return placeholder;
@@ -132,6 +135,11 @@ pub(crate) fn replacement_refusal(
     }
     (old_value == OldValue::Erased)
         .then(|| format!("{problem}, so they would not be gone; replace them, or omit --erase-old"))
+}
+
+/// Whether a value is only whitespace, such as the line ending that a hook still prints after its command has failed.
+pub(crate) fn is_blank(value: &SecretBytes) -> bool {
+    trim_value(value).expose().trim_ascii().is_empty()
 }
 
 /// Whether `new` has all passwords and keys of `old`, as after an edit of another field or of the file's format.

@@ -242,6 +242,10 @@ fn check_role_is_free(state: &State, from: &str, except: Option<&SecretId>) -> R
         Some((address, role.split('#').next()?.to_owned()))
     };
     let wanted = role_on_server(from);
+    // If the wanted role is itself an account, such as `app_1`, this is the role that it belongs to.
+    let parent = wanted
+        .as_ref()
+        .and_then(|(address, role)| Some((*address, role.strip_suffix("_1").or(role.strip_suffix("_2"))?.to_owned())));
     for secret in state.scheduled_secrets().filter(|secret| Some(&secret.id) != except) {
         if issuing_source_path(secret).is_some_and(|path| is_same_role(path, from)) {
             return Err(Failure::precondition(format!(
@@ -249,7 +253,8 @@ fn check_role_is_free(state: &State, from: &str, except: Option<&SecretId>) -> R
                 secret.name
             )));
         }
-        if wanted.is_some() && issuing_source_path(secret).and_then(role_on_server) == wanted {
+        let used = issuing_source_path(secret).and_then(role_on_server);
+        if used.is_some() && (used == wanted || used == parent) {
             return Err(Failure::precondition(format!(
                 "secret {} already uses the accounts of that role on this server; use a separate role for this secret",
                 secret.name

@@ -5,7 +5,7 @@ use wardroom_state::model::secret::{Schedule, Secret};
 
 use crate::context::Context;
 use crate::hooks::OldValue;
-use crate::secret_values::{keeps_all_keys, trim_value};
+use crate::secret_values::{is_blank, keeps_all_keys};
 use crate::sources::{equal_values, requests};
 use crate::wire::error::Failure;
 
@@ -29,7 +29,7 @@ pub(crate) async fn run(context: &Context, secret: &Secret) -> Result<SecretByte
 pub(crate) async fn discard(context: &Context, secret: &Secret, output: &SecretBytes) -> String {
     let current = requests::current_value(context, &secret.id).ok().flatten();
     let is_in_use = current.is_some_and(|current| keeps_all_keys(&current, output));
-    if is_in_use || trim_value(output).is_empty() || !equal_values::versions_with_value(context, output).is_empty() {
+    if is_in_use || is_blank(output) || !equal_values::versions_with_value(context, output).is_empty() {
         return String::new();
     }
     let hook = context.replica.read(|state| state.retire_hooks().get(&secret.id).map(|hook| hook.name.clone()));
