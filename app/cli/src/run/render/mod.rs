@@ -289,6 +289,7 @@ fn write_if_changed(job: &Job, access: &Access, secrets_dir: &Path) -> Result<()
         return Ok(());
     }
 
+    warn_of_lost_access(&job.file, access);
     replace_file(job, &contents, access).map_err(|error| {
         let hint = match error.kind() {
             std::io::ErrorKind::ResourceBusy => "the file itself is a mount point; mount its directory instead",
@@ -296,6 +297,20 @@ fn write_if_changed(job: &Job, access: &Access, secrets_dir: &Path) -> Result<()
         };
         Report::failure(format!("cannot write {}: {error}", job.file.display())).hint(hint)
     })
+}
+
+/// Warns if a user or group can read the existing file, but not the one that replaces it. Their access is not kept,
+/// because anybody could have created the file in a shared directory.
+fn warn_of_lost_access(file: &Path, access: &Access) {
+    let Ok(old) = std::fs::metadata(file) else { return };
+    let new_uid = access.owner.as_ref().map_or(rustix::process::geteuid().as_raw(), |owner| owner.uid);
+    let (uid, gid, mode) = (old.uid(), old.gid(), old.mode() & 0o777);
+    if (uid != new_uid && uid != 0) || mode & !access.mode & 0o044 != 0 {
+        let file = file.display();
+        super::note(&format!(
+            "{file} loses its owner or mode; to keep them, add --owner {uid}:{gid} --mode {mode:04o}"
+        ));
+    }
 }
 
 /// Whether the file exists with these contents, and with the owner and mode of `access`.

@@ -45,7 +45,10 @@ pub fn apply_update(
     // `force` is a counter. Raising it changes the spec, which makes the managers replace the tasks.
     run.force = run.force.saturating_add(update.force.into());
     let mut notes = changes.settings.notes.clone();
-    notes.extend(parse_options::apply(&changes.settings.given, revoked, &mut spec)?);
+    // A host's program must still be able to open a file whose secret is swapped for another.
+    let swapped = before.grants.iter().filter(|_| before.executor() == Executor::Files);
+    let former: Vec<v1::Grant> = swapped.chain(revoked).cloned().collect();
+    notes.extend(parse_options::apply(&changes.settings.given, &former, &mut spec)?);
     set_take_over(changes.take_over, before, &mut spec);
     Ok(UpdatedSpec { spec, notes })
 }

@@ -64,6 +64,15 @@ fn one_command_can_replace_a_secret_by_another() {
 }
 
 #[test]
+fn a_host_file_keeps_its_owner_and_mode_when_its_secret_is_swapped() {
+    let mut before = web(Executor::Files);
+    (before.grants[0].uid, before.grants[0].mode) = (33, 0o400);
+    let changes = options("--secret-rm db_v1 --secret-add source=db_v2,target=db");
+    let spec = apply_update(&update(changes), &before, &[secret("s1", "db_v1")], &[]).unwrap().spec;
+    assert_eq!((spec.grants[0].uid, spec.grants[0].mode), (33, 0o400));
+}
+
+#[test]
 fn secrets_are_removed_by_name_or_id_and_unknown_ones_are_named() {
     let rm = |reference: &str| {
         let changes = options(&format!("--secret-rm {reference}"));
