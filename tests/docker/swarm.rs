@@ -272,8 +272,10 @@ fn no_untested_value_stays_after_a_deployment_or_a_removal() {
     let erase = ["secret", "rotate", "db", &file(dir.path(), "bad"), "--erase-old", "--yes"];
     let mut rotation = swarm.command(&erase).stdout(Stdio::null()).stderr(Stdio::null()).spawn().unwrap();
     until("the rotation waits", || swarm.run(&["rotation", "ls"]).ok().contains("web has no task").then_some(()));
+    swarm.run(&["secret", "prune", "db", "--yes"]).ok();
     docker("service scale -d web=1");
     assert_eq!((exit_of(&mut rotation).code(), swarm.held()), (Some(1), vec!["two".to_owned()]));
+    docker("secret inspect db");
 }
 
 const STACK: &str = r#"

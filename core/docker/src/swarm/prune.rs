@@ -133,10 +133,13 @@ fn why_still_needed(snapshot: &SwarmSnapshot, secret: &VersionedSecret, version:
             owner.service
         ));
     }
-    if version.is_tombstone() && version.docker.spec.name == secret.name {
+    let has_plain_name = version.docker.spec.name == secret.name;
+    if version.is_tombstone() && has_plain_name {
         return Some("its record keeps a stack's `file` from restoring the revoked value".to_owned());
     }
-    if let Some(journal) = secret.journals().find(|journal| journal.may_restore(id)) {
+    // After a rollback, a deployment needs the plain name, even if no service uses it now.
+    let mut journals = secret.journals();
+    if let Some(journal) = journals.find(|journal| journal.may_restore(id) || (has_plain_name && !journal.is_over())) {
         return Some(format!("rotation {} may return to it", journal.id));
     }
     if let Some(service) = services_using(snapshot, std::slice::from_ref(id)).first() {
