@@ -328,7 +328,7 @@ pub(super) fn disable_sql(account: &str) -> String {
     format!("ALTER USER {} {UNUSABLE_PASSWORD_CLAUSE} ACCOUNT LOCK", quote_account(account))
 }
 
-/// Locks an account, removes its password, and cancels its scheduled expiry.
+/// Locks an account, removes its password, and cancels its scheduled expiry. Fails if its name can still log in.
 pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &str) -> Result<(), SourceError> {
     let mut connection = Connection::log_in_as_source(request).await?;
     // Mark the account as wardroom's first. So far it may be recognizable only by its default role, and a session that
@@ -344,8 +344,18 @@ pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &s
     // Remove the scheduled event that would lock the account when it expires. An error is harmless: the event would
     // only lock the account again, and the next rotation replaces it.
     let _ = expiry::cancel_lock(&mut connection, account).await;
+
+    // `GRANT ... TO app_1@localhost IDENTIFIED BY` creates another account, which is not wardroom's to change.
+    let query = format!(
+        "SELECT CONCAT(QUOTE(User), '@', QUOTE(Host)) FROM mysql.global_priv WHERE User = '{account}' AND Host <> '%' \
+         AND NOT JSON_EXTRACT(Priv, '$.account_locked') <=> 'true'"
+    );
+    let namesake = connection.value(&query).await?;
     connection.close().await;
-    Ok(())
+    let Some(other) = namesake else { return Ok(()) };
+    let problem = format!("{other} is another account, and may have the same password");
+    Err(replace_control_characters(&format!("{problem}; once nothing needs it, run: ALTER USER {other} ACCOUNT LOCK;"))
+        .into())
 }
 
 /// Replaces the password of a locked account with one that nobody knows.

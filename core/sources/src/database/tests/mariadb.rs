@@ -134,6 +134,10 @@ async fn an_account_cannot_remove_its_mark(mut secret: Secret<'_>, admin: &mut C
     secret.rotate().await;
     assert_eq!(secret.program().await.run("SELECT CURRENT_ROLE()").await, "marked");
 
+    admin.run("CREATE USER marked_1@'192.0.2.1'").await;
+    admin.run(fix(&secret.disable("marked_1").await.unwrap_err().text, "may have the same password")).await;
+    secret.disable("marked_1").await.unwrap();
+
     // An account of an earlier release that has removed its default role.
     admin.run("CREATE USER marked_2; GRANT marked TO marked_2").await;
     admin.run(fix(&secret.disable("marked_2").await.unwrap_err().text, "not marked")).await;
