@@ -1,6 +1,6 @@
-//! Masks secret values in a line: every value that the task has or had, in plain text, base64 or hexadecimal. A value
-//! of several lines is searched for line by line, and a long value in pieces. The passwords and keys inside a value are
-//! masked too, because programs cut them out of a URL or JSON.
+//! Masks secret values in a line: every value that the task has or had, in plain text, escaped, in base64 or in
+//! hexadecimal. A value of several lines is searched for line by line, and a long value in pieces. The passwords and
+//! keys inside a value are masked too, because programs cut them out of a URL or JSON.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -211,13 +211,12 @@ fn spellings(value: &[u8]) -> Vec<SecretBytes> {
     patterns
 }
 
-/// How a value appears in a URL, and in the base64 of a longer text, such as `user:VALUE` in an HTTP header.
+/// How a value appears in a URL, in JSON, and in the base64 of a longer text, such as `user:VALUE` in an HTTP header.
 fn embedded_spellings(value: &[u8]) -> BTreeSet<String> {
-    let escape = |&byte: &u8| match byte {
-        b'-' | b'_' | b'.' | b'~' | b'0'..=b'9' | b'a'..=b'z' | b'A'..=b'Z' => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    let mut texts = BTreeSet::from([value.iter().map(escape).collect()]);
+    let mut texts = BTreeSet::new();
+    if let Ok(text) = std::str::from_utf8(value) {
+        texts.extend(url_spellings(text).chain(json_spellings(text)).filter(|escaped| escaped != text));
+    }
     for offset in 0..3 {
         // Each character has six bits. Those at the ends also depend on the text around the value.
         let own_characters = usize::div_ceil(offset * 8, 6)..(offset + value.len()) * 8 / 6;
@@ -227,6 +226,36 @@ fn embedded_spellings(value: &[u8]) -> BTreeSet<String> {
     }
     texts.retain(|text: &String| text.len() >= VALUE_LINE_BYTES_MIN);
     texts
+}
+
+/// Encoders differ in the punctuation that they leave alone, and in how they write a space.
+fn url_spellings(text: &str) -> impl Iterator<Item = String> {
+    // RFC 3986; Python's `quote`; JavaScript's `encodeURIComponent`; forms and Java; PHP; the password in Go's URLs.
+    ["~", "~/", "~!*'()", "*", "", "~$&+,;="].into_iter().flat_map(move |kept| {
+        let escape = |byte: u8| match char::from(byte) {
+            plain if plain.is_ascii_alphanumeric() || "-_.".contains(plain) || kept.contains(plain) => {
+                plain.to_string()
+            }
+            _ => format!("%{byte:02X}"),
+        };
+        let escaped: String = text.bytes().map(escape).collect();
+        [escaped.replace("%20", "+"), escaped]
+    })
+}
+
+/// Beyond what JSON requires, Python escapes all but ASCII, PHP also the slash, and Go the characters of HTML.
+fn json_spellings(text: &str) -> [String; 4] {
+    let quoted = serde_json::Value::from(text).to_string();
+    let required = &quoted[1..quoted.len() - 1];
+    let escape = |is_escaped: fn(char) -> bool| -> String {
+        let spell = |unit: u16| match char::from_u32(unit.into()) {
+            Some(plain) if !is_escaped(plain) => plain.to_string(),
+            _ => format!("\\u{unit:04x}"),
+        };
+        required.encode_utf16().map(spell).collect()
+    };
+    let ascii = escape(|character| !character.is_ascii());
+    [required.to_owned(), ascii.replace('/', "\\/"), ascii, escape(|character| "<>&".contains(character))]
 }
 
 /// Appends `text` to `patterns`, split into pieces of at most [`PIECE_BYTES`].
@@ -339,6 +368,9 @@ mod tests {
     #[test]
     fn a_value_is_masked_inside_an_encoded_text() {
         assert_eq!(hidden(&[b"Pa1s+w/9Zq"], b"pg://app:Pa1s%2Bw%2F9Zq@db"), "pg://app:•••••@db");
+        for escaped in ["a/b%21c%22d%C3%A9%20e", "a%2Fb!c%22d%C3%A9+e", r#"a/b!c\"dé e"#, r#"a\/b!c\"d\u00e9 e"#] {
+            assert_eq!(hidden(&["a/b!c\"dé e".as_bytes()], escaped.as_bytes()), "•••••", "{escaped}");
+        }
         for user in ["ab:", "api:", "user:"] {
             let header = STANDARD_NO_PAD.encode(format!("{user}Zq8vT2mBx4Kd77Lm:"));
             let masked = hidden(&[b"Zq8vT2mBx4Kd77Lm"], header.as_bytes());
