@@ -49,8 +49,16 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
         demo.feed(&[&["secret", "rotate", "mail", "-", "--yes"], more].concat(), text.as_bytes())
     };
     demo.feed(&["secret", "create", "mail", "-"], value("eu").as_bytes()).ok();
-    for filler in ["null\n", "$NEW_KEY", "[REDACTED]", r#"{"error": {"code": 429}}"#, "<html>502</html>", "sk_****5Ff2"]
-    {
+    for filler in [
+        "null\n",
+        "$NEW_KEY",
+        "[REDACTED]",
+        "{}",
+        "<<<<<<< HEAD",
+        r#"{"error": {"code": 429}}"#,
+        "<html>502</html>",
+        "sk_****5Ff2",
+    ] {
         rotate(filler, &[]).refused(7, &["would replace a real key"]);
     }
     rotate("Bearer sk_9fK2mQ7xLp4Rt8Wz", &["--erase-old"]).refused(7, &["still has every password and key"]);

@@ -83,6 +83,7 @@ const PATTERNS: &[Pattern] = &[
     Pattern { kind: reference("AWS"), prefixes: AWS, anywhere: &["{{resolve:"] },
     Pattern { kind: reference("Azure Key Vault"), prefixes: &[], anywhere: &["@Microsoft.KeyVault("] },
     Pattern { kind: reference("Google Secret Manager"), prefixes: &[b"sm://"], anywhere: &[] },
+    Pattern { kind: reference("Git LFS"), prefixes: &[b"version https://git-lfs."], anywhere: &[] },
     Pattern { kind: reference("another store"), prefixes: &[], anywhere: VALS },
 ];
 
@@ -133,7 +134,7 @@ impl Placeholder {
     /// Like [`Self::refusal`], for what an example file or a failed script has in place of a key. That can be an
     /// ordinary setting, so only ask this if the current value has a password or key.
     pub fn filler_refusal(new: &[u8], current: &[u8], name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
-        let problem = "looks like null, changeme, a $VARIABLE, an error or a masked key, and would replace a real key";
+        let problem = "looks like null, changeme, a $VARIABLE, an error, a merge conflict or a masked key, and would replace a real key";
         unless_allowed(problem, name, labels).filter(|_| is_filler(new) && !is_filler(current))
     }
 }
@@ -150,6 +151,8 @@ fn is_filler(value: &[u8]) -> bool {
     WORDS.split(' ').any(|word| letters().eq(word.bytes()))
         || (is_document && RESPONSES.iter().any(|start| letters().take(start.len()).eq(start.bytes())))
         || is_variable
+        || letters().eq(*b"{}")
+        || value.split(|&byte| byte == b'\n').any(|line| line.starts_with(b"<<<<<<< "))
         || (is_one_word && value.windows(4).any(|part| part == b"****"))
 }
 

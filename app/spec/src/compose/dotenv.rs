@@ -185,6 +185,13 @@ impl Value {
             Quoting::None if text.starts_with(['`', '“', '‘', '„']) => {
                 Some("keeps its quotes, because only ' and \" quote")
             }
+            Quoting::None if text.split([' ', '\0']).skip(1).any(is_setting) => {
+                Some("includes another variable; give each a line of its own")
+            }
+            Quoting::None if written.starts_with("export ") && (text.ends_with(';') || text.contains('\\')) => {
+                Some("keeps its ; or backslash, although a shell would remove it")
+            }
+            _ if text.contains(['\x1b', '\u{200b}', '\u{feff}']) => Some("has an invisible character"),
             _ if text.lines().skip(1).any(is_setting) => Some("includes the next variable's line; check its quotes"),
             _ => None,
         }
@@ -554,12 +561,17 @@ mod tests {
         let (variables, _) = read(text, DollarMode::Expand(&|_| Some("shell".to_owned())));
         assert_eq!(variables[1].1.as_deref(), Some("pa$word 1 shell"));
         assert_eq!(variables[2].1.as_deref(), Some("$A"));
-        let (_, messages) = read("J={\"pw\":\"a #b\"}\nK=a #b\"\nL=`a`\nM=\"a\nN=b\"\n", DollarMode::Literal);
-        let expected = ["J ends at a #", "L keeps its quotes", "M includes the next"];
-        assert!(
-            messages.len() == 3 && messages.iter().zip(expected).all(|(all, part)| all.contains(part)),
-            "{messages:?}"
-        );
+        for (text, expected) in [
+            ("J={\"pw\":\"a #b\"}\nK=a #b\"\n", "J ends at a #"),
+            ("L=`a`\n", "L keeps its quotes"),
+            ("M=\"a\nN=b\"\n", "M includes the next"),
+            ("export A=a B=b\n", "A includes another variable"),
+            ("export A=a;\nB=Server=db;\n", "A keeps its ;"),
+            ("A=a\u{200b}\n", "A has an invisible character"),
+        ] {
+            let (_, messages) = read(text, DollarMode::Literal);
+            assert!(messages.len() == 1 && messages[0].contains(expected), "{messages:?}");
+        }
         let (_, messages) = read("A=s3cret$x\n=b\nC='s3cret\n", DollarMode::Refuse);
         assert_eq!(messages.len(), 3);
         assert!(

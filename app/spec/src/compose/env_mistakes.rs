@@ -100,8 +100,7 @@ fn classify_line_end(last_part: &str, is_continuation: bool) -> LineEnd {
 /// Whether the text follows a convention for variable names, such as `log_dir` or `HOME`, which base64 rarely does.
 fn looks_like_variable_name(text: &str) -> bool {
     let is_snake_case = text.contains('_') && !has_mixed_case(text);
-    let is_upper_case_name = !text.starts_with(|c: char| c.is_ascii_digit())
-        && !text.contains(|c: char| c.is_lowercase() || "+/".contains(c));
+    let is_upper_case_name = text.trim_end_matches(char::is_numeric).bytes().all(|byte| byte.is_ascii_uppercase());
     is_snake_case || is_upper_case_name
 }
 
@@ -152,6 +151,7 @@ mod tests {
             (format!("KEY={line}\n{line}\nMDAwNw==\n"), BROKEN),
             (format!("KEY={line}\nMDAwMDAw\n"), BROKEN),
             ("KEY=\nMDAwNw==\n".to_owned(), BROKEN),
+            (format!("KEY={line}\nN5A=\n"), BROKEN),
             (format!("KEY={line}\nLOGPATH=\n"), ""),
             (format!("KEY={line}\nlog_dir=\n"), ""),
             (format!("KEY={line}\nHOME\n"), ""),
