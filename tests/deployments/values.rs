@@ -53,7 +53,9 @@ impl Values {
             let findings = status["findings"].as_array().unwrap().iter();
             let failures: String =
                 findings.filter(|finding| finding["severity"] == "failure").map(Value::to_string).collect();
-            match behind.iter().find(|name| !failures.contains(*name)) {
+            // A job only gets a value that the servers have tested, so it waits with the rotation.
+            let is_held_up = |name: &str| name == JOB && failures.contains("swarm-waiting/db");
+            match behind.iter().find(|name| !failures.contains(*name) && !is_held_up(name)) {
                 Some(name) => Err(format!("{name} lacks a current value, and no failure names it")),
                 None => Ok(()),
             }
