@@ -9,7 +9,7 @@ use aho_corasick::{AhoCorasick, MatchKind};
 use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use wardroom_api::scan::pieces_to_search;
-use wardroom_keys::{SecretBytes, hex};
+use wardroom_keys::{SecretBytes, hex, normalize_to_utf8};
 
 use super::fingerprints::{Fingerprints, SavedFingerprints};
 use super::lines::LINE_BYTES_MAX;
@@ -167,8 +167,14 @@ fn all_search_patterns(values: &BTreeMap<VersionId, Arc<Value>>) -> Vec<SecretBy
     values.values().flat_map(|value| search_patterns(value.bytes.expose())).collect()
 }
 
-/// Returns the texts that reveal one value, or a password in it.
+/// Returns the texts that reveal one value, also after a program has decoded its UTF-16 or removed its byte order mark.
 fn search_patterns(value: &[u8]) -> Vec<SecretBytes> {
+    let decoded = normalize_to_utf8(value);
+    decoded.iter().map(SecretBytes::expose).chain([value]).flat_map(spellings_with_parts).collect()
+}
+
+/// Returns the spellings of a value and of each password in it.
+fn spellings_with_parts(value: &[u8]) -> Vec<SecretBytes> {
     let lines: BTreeSet<&[u8]> = value.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii).collect();
     let mut patterns = spellings(value);
     for part in pieces_to_search(value).iter().filter(|part| !lines.contains(part.whole.as_slice())) {
@@ -371,6 +377,7 @@ mod tests {
         for escaped in ["a/b%21c%22d%C3%A9%20e", "a%2Fb!c%22d%C3%A9+e", r#"a/b!c\"dé e"#, r#"a\/b!c\"d\u00e9 e"#] {
             assert_eq!(hidden(&["a/b!c\"dé e".as_bytes()], escaped.as_bytes()), "•••••", "{escaped}");
         }
+        assert_eq!(hidden(&[b"\xef\xbb\xbfc4n4ry\r\n"], b"c4n4ry"), "•••••");
         for user in ["ab:", "api:", "user:"] {
             let header = STANDARD_NO_PAD.encode(format!("{user}Zq8vT2mBx4Kd77Lm:"));
             let masked = hidden(&[b"Zq8vT2mBx4Kd77Lm"], header.as_bytes());
