@@ -67,7 +67,7 @@ fn a_rendered_file_is_erased_while_it_is_watched_and_named_otherwise() {
     demo.run(&["render", &once]).ok();
     demo.feed(&["secret", "rotate", "once", "-", "--erase-old", "--yes"], b"two").refused(1, &[&path]);
     std::fs::set_permissions(&file, std::os::unix::fs::PermissionsExt::from_mode(0o640)).unwrap();
-    demo.run(&["render", &once]).refused(0, &["loses its owner or mode", "--mode 0640"]);
+    demo.run(&["render", &once]).refused(0, &["loses its owner", "mode 0640"]);
     let holders = demo.run(&["secret", "holders", "once", "--format", "json"]).json();
     let open = holders.as_array().unwrap().iter().filter(|row| row["never_confirmed"] == true);
     assert_eq!(open.map(|row| row["version"].as_u64().unwrap()).collect::<Vec<_>>(), [2], "v1 is replaced");

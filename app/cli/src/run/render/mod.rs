@@ -308,7 +308,7 @@ fn warn_of_lost_access(file: &Path, access: &Access) {
     if (uid != new_uid && uid != 0) || mode & !access.mode & 0o044 != 0 {
         let file = file.display();
         super::note(&format!(
-            "{file} loses its owner or mode; to keep them, add --owner {uid}:{gid} --mode {mode:04o}"
+            "{file} loses its owner {uid}:{gid} or mode {mode:04o}; to let a program read it, add --owner USER"
         ));
     }
 }
