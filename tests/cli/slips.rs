@@ -53,6 +53,8 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
         "null\n",
         "$NEW_KEY",
         "[REDACTED]",
+        "\"\"",
+        "•••••",
         "{}",
         "<<<<<<< HEAD",
         r#"{"error": {"code": 429}}"#,

@@ -196,6 +196,31 @@ fn a_key_waits_for_its_copy_in_another_secret_and_is_then_refused_everywhere() {
 }
 
 #[test]
+fn a_key_waits_while_it_is_in_use_in_another_format() {
+    let demo = demo();
+    let value = |key: &str, other: &str| {
+        format!(
+            r#"{{"key":"sk_{key}9fK2mQ7xLp4Rt8Wz","webhook":"{other}3dVn5Zq8vT2mBx4K","model":"gpt-4-0613",
+            "tenant":"72f988bf-86f1-41af-91ab-2d7cd011db47",
+            "cert_url":"https://www.example.com/robot/v1/metadata/x509/ci%40shop-402113.iam.example.com"}}"#
+        )
+    };
+    rotate(&demo, &value("A", "X")).ok();
+    rotate(&demo, "No value found at secret/data/app").refused(7, &["nothing that looks like a key"]);
+    rotate(&demo, &value("A", "Y")).ok();
+    await_finding(&demo, 2, "the secret key has the same value or key in its v3");
+
+    demo.feed(&["secret", "create", "copy", "-"], b"\xef\xbb\xbfKEY=sk_A9fK2mQ7xLp4Rt8Wz\r\n").ok();
+    rotate(&demo, &value("B", "Z")).ok();
+    await_finding(&demo, 2, "the secret copy has");
+    await_finding(&demo, 3, "the secret copy has");
+    assert_eq!(retired(&demo), "key v1 alpha\n");
+    demo.line("secret rm copy").ok();
+    await_destroyed(&demo, 2);
+    await_destroyed(&demo, 3);
+}
+
+#[test]
 fn a_supplied_key_outlasts_a_generated_successor() {
     let demo = demo();
     demo.line("secret rotate key --generate 32 --yes").ok();

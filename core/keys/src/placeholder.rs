@@ -127,7 +127,7 @@ impl Placeholder {
         labels: &BTreeMap<String, String>,
     ) -> Option<String> {
         let placeholder = Self::detect(new)?;
-        unless_allowed(&placeholder.to_string(), name, labels)
+        Self::unless_allowed(&placeholder.to_string(), name, labels)
             .filter(|_| current.and_then(Self::detect) != Some(placeholder))
     }
 
@@ -135,34 +135,35 @@ impl Placeholder {
     /// ordinary setting, so only ask this if the current value has a password or key.
     pub fn filler_refusal(new: &[u8], current: &[u8], name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
         let problem = "looks like null, changeme, a $VARIABLE, an error, a merge conflict or a masked key, and would replace a real key";
-        unless_allowed(problem, name, labels).filter(|_| is_filler(new) && !is_filler(current))
+        Self::unless_allowed(problem, name, labels).filter(|_| is_filler(new) && !is_filler(current))
+    }
+
+    /// Refuses a new value that has this `problem`, unless the secret's labels allow placeholders.
+    pub fn unless_allowed(problem: &str, name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
+        labels.get(ALLOW_PLACEHOLDER_LABEL).is_none_or(|value| value != "true").then(|| {
+            format!(
+                "the new value {problem}; to store it as it is, first run `wardroom secret update --label-add \
+             {ALLOW_PLACEHOLDER_LABEL}=true {name}`"
+            )
+        })
     }
 }
 
 fn is_filler(value: &[u8]) -> bool {
-    const WORDS: &str =
-        "null undefined none nil changeme replaceme todo novalue redacted sensitive sensitivevalue masked";
+    const WORDS: &str = "null undefined none nil changeme replaceme todo novalue redacted sensitive sensitivevalue masked \
+                         objectobject concealedby1password system.security.securestring";
     const RESPONSES: [&str; 5] = ["{error:", "{errors:", "{message:", "html", "!doctypehtml"];
     let letters = || value.iter().filter(|byte| !b"\"'<>[]()-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
     let is_document = value.trim_ascii_start().starts_with(b"{") || value.trim_ascii_start().starts_with(b"<");
     let is_one_word = !value.trim_ascii().iter().any(u8::is_ascii_whitespace);
     let is_name = |name: &[u8]| name.iter().all(|byte| byte.is_ascii_uppercase() || b"_{}".contains(byte));
-    let is_variable = value.trim_ascii().strip_prefix(b"$").is_some_and(is_name);
+    let is_variable = value.starts_with(b"${{") || value.trim_ascii().strip_prefix(b"$").is_some_and(is_name);
     WORDS.split(' ').any(|word| letters().eq(word.bytes()))
         || (is_document && RESPONSES.iter().any(|start| letters().take(start.len()).eq(start.bytes())))
         || is_variable
-        || letters().eq(*b"{}")
+        || letters().all(|byte| "{}*•".as_bytes().contains(&byte))
         || value.split(|&byte| byte == b'\n').any(|line| line.starts_with(b"<<<<<<< "))
-        || (is_one_word && value.windows(4).any(|part| part == b"****"))
-}
-
-fn unless_allowed(problem: &str, name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
-    labels.get(ALLOW_PLACEHOLDER_LABEL).is_none_or(|value| value != "true").then(|| {
-        format!(
-            "the new value {problem}; to store it as it is, first run `wardroom secret update --label-add \
-             {ALLOW_PLACEHOLDER_LABEL}=true {name}`"
-        )
-    })
+        || (is_one_word && (value.ends_with(b"...") || value.windows(4).any(|part| part == b"****")))
 }
 
 /// Returns whether `value` starts with `marker`, and has at least one more byte that could continue a placeholder.

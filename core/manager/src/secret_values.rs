@@ -117,8 +117,19 @@ pub(crate) fn replacement_refusal(
     if placeholder.is_some() || keys_in(current).is_empty() || secret.template == Template::Golang {
         return placeholder;
     }
-    if let Some(refusal) = Placeholder::filler_refusal(new.expose(), current.expose(), &secret.name, &secret.labels) {
+    if let Some(refusal) =
+        Placeholder::filler_refusal(trim_value(new).expose(), current.expose(), &secret.name, &secret.labels)
+    {
         return Some(refusal);
+    }
+
+    let has_retire_hook = context.replica.read(|state| state.retire_hooks().contains_key(&secret.id));
+    let has_token = |value| keys_in(value).iter().any(|key| tokens_in(key).next().is_some());
+    let fingerprint = context.keyring.master_key().fingerprint(&context.config.cluster_id, secret.id.as_str(), new);
+    let is_rollback = secret.versions.values().any(|version| version.fingerprint == fingerprint);
+    if has_retire_hook && !is_rollback && has_token(current) && !has_token(new) {
+        let problem = "has nothing that looks like a key, and the retire hook would revoke the one that it replaces";
+        return Placeholder::unless_allowed(problem, &secret.name, &secret.labels);
     }
 
     // A value that differs only in its line ending is recognized as the same credential.
@@ -126,7 +137,7 @@ pub(crate) fn replacement_refusal(
         return None;
     }
     let problem = "the new value still has every password and key of the current one";
-    if context.replica.read(|state| state.retire_hooks().contains_key(&secret.id)) {
+    if has_retire_hook {
         return Some(format!(
             "{problem}, which the retire hook would revoke; to change only the rest, an admin removes the hook for \
              this rotation with `wardroom secret update --retire-off {}`",
@@ -143,9 +154,19 @@ pub(crate) fn is_blank(value: &SecretBytes) -> bool {
 }
 
 /// Whether `new` has all passwords and keys of `old`, as after an edit of another field or of the file's format.
-pub(crate) fn keeps_all_keys(old: &SecretBytes, new: &SecretBytes) -> bool {
+fn keeps_all_keys(old: &SecretBytes, new: &SecretBytes) -> bool {
     let old_keys = keys_in(old);
     !old_keys.is_empty() && old_keys.is_subset(&keys_in(new))
+}
+
+/// Whether revoking the value with these `keys` may break `other`, because that has all of them in some format, or one
+/// that is surely a key. A UUID by itself is usually the id of a tenant or client.
+pub(crate) fn shares_key(keys: &BTreeSet<Vec<u8>>, other: &SecretBytes) -> bool {
+    let text = trim_value(other);
+    let is_shared = |key: &Vec<u8>| memchr::memmem::find(text.expose(), key).is_some();
+    let is_uuid = |key: &[u8]| key.split(|&byte| byte == b'-').map(<[u8]>::len).eq([8, 4, 4, 4, 12]);
+    (!keys.is_empty() && keys.iter().all(is_shared))
+        || keys.iter().any(|key| is_shared(key) && tokens_in(key).next().is_some() && !is_uuid(key))
 }
 
 pub(crate) fn keys_in(value: &SecretBytes) -> BTreeSet<Vec<u8>> {

@@ -10,7 +10,7 @@ use wardroom_state::model::secret::SharedValue;
 use wardroom_view::time;
 
 use crate::context::Context;
-use crate::secret_values::trim_value;
+use crate::secret_values::{keys_in, shares_key, trim_value};
 use crate::sources::{identities, uses};
 
 /// How many other versions are listed for one value.
@@ -33,6 +33,26 @@ pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<Shared
             .filter(|shared| state.version_with_value(&shared.other_secret, shared.other_version).is_some());
         used.into_iter().chain(kept).take(OTHERS_MAX).collect()
     })
+}
+
+/// Lists the versions in use, of any secret, that have a key of this version in another format or beside other fields.
+/// A retire hook gets the whole value, and may revoke any key in it.
+pub(super) fn uses_of_keys_in(context: &Context, id: &SecretId, version: u32) -> Vec<Use> {
+    let stored = context.replica.read(|state| state.version(id, version).cloned());
+    let value = stored.and_then(|stored| identities::decrypt_version(context, id, &stored));
+    let Some(keys) = value.map(|value| keys_in(&value)).filter(|keys| !keys.is_empty()) else { return Vec::new() };
+
+    let ids: Vec<SecretId> = context.replica.read(|state| state.secrets().keys().cloned().collect());
+    let mut uses = Vec::new();
+    for secret in ids.iter().filter_map(|id| context.replica.read(|state| state.secrets().get(id).cloned())) {
+        for other in secret.versions.values().filter(|other| (&secret.id, other.number) != (id, version)) {
+            if identities::decrypt_version(context, &secret.id, other).is_some_and(|value| shares_key(&keys, &value)) {
+                let shared = SharedValue { version, other_secret: secret.id.clone(), other_version: other.number };
+                uses.extend(context.replica.read(|state| as_use(state, &shared, context.time.now_ms(state))));
+            }
+        }
+    }
+    uses
 }
 
 /// The reason to keep a credential working, if the other secret's version is in use.

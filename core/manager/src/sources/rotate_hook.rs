@@ -5,7 +5,7 @@ use wardroom_state::model::secret::{Schedule, Secret};
 
 use crate::context::Context;
 use crate::hooks::OldValue;
-use crate::secret_values::{is_blank, keeps_all_keys};
+use crate::secret_values::{is_blank, keys_in, shares_key};
 use crate::sources::{equal_values, requests};
 use crate::wire::error::Failure;
 
@@ -28,7 +28,7 @@ pub(crate) async fn run(context: &Context, secret: &Secret) -> Result<SecretByte
 /// result as the end of a sentence.
 pub(crate) async fn discard(context: &Context, secret: &Secret, output: &SecretBytes) -> String {
     let current = requests::current_value(context, &secret.id).ok().flatten();
-    let is_in_use = current.is_some_and(|current| keeps_all_keys(&current, output));
+    let is_in_use = current.is_some_and(|current| shares_key(&keys_in(&current), output));
     if is_in_use || is_blank(output) || !equal_values::versions_with_value(context, output).is_empty() {
         return String::new();
     }

@@ -106,11 +106,13 @@ pub(super) async fn record(context: &Context, change: CredentialChange) -> bool 
 pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
     if context.replica.read(|state| state.credential(key).is_some_and(Credential::must_keep_working)) {
         let values = equal_values::find(context, &key.secret, key.version);
-        let uses: Vec<Use> = context.replica.read(|state| {
-            let uses =
-                values.iter().filter_map(|shared| equal_values::as_use(state, shared, context.time.now_ms(state)));
-            uses.take(uses::RECORDED_USES_MAX).collect()
+        let mut uses: Vec<Use> = context.replica.read(|state| {
+            values.iter().filter_map(|shared| equal_values::as_use(state, shared, context.time.now_ms(state))).collect()
         });
+        if uses.is_empty() && key.kind == Kind::Key {
+            uses = equal_values::uses_of_keys_in(context, &key.secret, key.version);
+        }
+        uses.truncate(uses::RECORDED_USES_MAX);
         if !uses.is_empty() {
             return record(context, CredentialChange::Wait { key: key.clone(), uses }).await;
         }

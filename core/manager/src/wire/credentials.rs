@@ -103,7 +103,8 @@ pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind)
             credential_use(ByPerson, text, &format!("secret write-off {secret}@{version}"))
         }
         Use::OtherSecret { name, version, .. } => {
-            let text = format!("the secret {name} has the same value as its v{version}, which is current or in use");
+            let text =
+                format!("the secret {name} has the same value or key in its v{version}, which is current or in use");
             credential_use(ByPerson, text, &format!("secret exposure {name}@{version}"))
         }
         Use::NoSuccessor => {

@@ -61,8 +61,8 @@ pub(super) fn plan_checks(
         let (kept, all) = (old_keys.intersection(&secret_values::keys_in(new_value)).count(), old_keys.len());
         if (1..all).contains(&kept) {
             let problem = format!(
-                "keeps {kept} of the {all} passwords and keys of the old one; replace those too if they have leaked, \
-                 or if a retire hook would revoke them"
+                "keeps {kept} of the {all} passwords and keys of the old one; replace those too if they have leaked; \
+                 a retire hook waits while one is in use, unless you revoke the old version"
             );
             checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string()));
         }
