@@ -44,6 +44,9 @@ const UNSUPPORTED_FORMATS: &[(&[u8], &str)] = &[
     (b"Rar!\x1a\x07", "rar"),
     (b"!<arch>\ndebian-binary", "deb"),
     (b"\xed\xab\xee\xdb", "rpm"),
+    (b"# v2 git bundle", "git bundle"),
+    (b"# v3 git bundle", "git bundle"),
+    (b"PGDMP", "pg_dump"),
 ];
 
 /// The file system types that `statfs` reports for procfs and sysfs.
@@ -295,7 +298,11 @@ impl<'a> Search<'a> {
             let short_name = String::from_utf8_lossy(&name[..name.len().min(NAME_BYTES_MAX)]);
             let entry_location = format!("{location}: {short_name}");
             let mut contents = budget.wrap_unpacked(entry);
-            let result = self.search_stream(&entry_location, &mut contents, depth, budget);
+            let mut result = self.search_stream(&entry_location, &mut contents, depth, budget);
+            // Every repository has this file, and its objects are compressed.
+            if entry_location.ends_with(".git/HEAD") {
+                result = result.and(Err(io::Error::other("a git history in an archive is not searched; unpack it")));
+            }
             // If the archive has expanded too far, give up on all of it. Any other error only affects this entry.
             budget.check()?;
             self.record_failure(&entry_location, result)?;
@@ -393,6 +400,19 @@ mod tests {
         let identity = ["-c", "user.name=t", "-c", "user.email=t@example.org", "-c", "commit.gpgsign=false"];
         let output = Command::new("git").args(identity).args(arguments).current_dir(directory).output().unwrap();
         assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    }
+
+    #[test]
+    fn a_history_that_cannot_be_read_is_named() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut archive = tar::Builder::new(Vec::new());
+        let mut header = tar::Header::new_gnu();
+        header.set_size(0);
+        archive.append_data(&mut header, "app/.git/HEAD", io::empty()).unwrap();
+        std::fs::write(directory.path().join("app.tar"), archive.into_inner().unwrap()).unwrap();
+        std::fs::write(directory.path().join("app.bundle"), "# v2 git bundle\n").unwrap();
+        let failures = search_for_value(directory.path()).1.join("\n");
+        assert!(failures.contains("git history in an archive") && failures.contains("git bundle"), "{failures}");
     }
 
     #[test]

@@ -131,6 +131,16 @@ pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
                 collect_if_secret(&Zeroizing::new(parts.join(escape.as_bytes())), &mut pieces);
             }
         }
+        // Clients decode UTF-16 by removing its zero bytes. For most western letters, that also gives Latin-1.
+        let Ok(text) = std::str::from_utf8(&pieces[index].whole) else { continue };
+        let spell = |to_bytes: fn(u16) -> [u8; 2]| -> Zeroizing<Vec<u8>> {
+            Zeroizing::new(text.encode_utf16().flat_map(to_bytes).filter(|byte| *byte != 0).collect())
+        };
+        let mut spellings = vec![pieces[index].whole.clone(), spell(u16::to_le_bytes), spell(u16::to_be_bytes)];
+        spellings.dedup();
+        for spelling in &spellings[1..] {
+            collect_if_secret(spelling, &mut pieces);
+        }
     }
     pieces
 }
@@ -522,6 +532,7 @@ mod tests {
         let spellings: Vec<String> = spellings.flatten().collect();
         assert_eq!(spellings, ["Zq8 vT'2mB", "Zq8+vT'2mB", r"Zq8 vT'\''2mB", r#"Zq8 vT'"'"'2mB"#]);
         assert_eq!(*pieces_to_search(b"app:Yq8vT2mBx4Kd77Lm@tcp(db)")[1].whole, b"Yq8vT2mBx4Kd77Lm");
+        assert_eq!(*pieces_to_search("Grüße-Zq8vT2".as_bytes())[1].whole, b"Gr\xfc\xdfe-Zq8vT2");
         assert!(pieces_to_search(b"-----BEGIN CERTIFICATE-----\nMIIBszCCAVmgAwIBAgIU\n").is_empty());
     }
 
