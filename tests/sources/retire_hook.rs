@@ -206,7 +206,9 @@ fn a_key_waits_while_it_is_in_use_in_another_format() {
         )
     };
     rotate(&demo, &value("A", "X")).ok();
-    rotate(&demo, "No value found at secret/data/app").refused(7, &["nothing that looks like a key"]);
+    for error in ["Forbidden", "Request failed (id 3f2a9c1e77b44d0a9c55)"] {
+        rotate(&demo, error).refused(7, &["nothing that looks like a key"]);
+    }
     rotate(&demo, &value("A", "Y")).ok();
     await_finding(&demo, 2, "the secret key has the same value or key in its v3");
 

@@ -78,7 +78,7 @@ const PATTERNS: &[Pattern] = &[
     Pattern { kind: encrypted("PGP", "gpg -d"), prefixes: PGP, anywhere: &[] },
     Pattern { kind: encrypted("git-crypt", "git-crypt smudge"), prefixes: &[b"\0GITCRYPT\0"], anywhere: &[] },
     Pattern { kind: encrypted("OpenSSL", "openssl enc -d"), prefixes: &[b"Salted__", b"U2FsdGVkX1"], anywhere: &[] },
-    Pattern { kind: reference("1Password"), prefixes: &[], anywhere: &["op://"] },
+    Pattern { kind: reference("1Password"), prefixes: &[b"[use 'op item"], anywhere: &["op://"] },
     Pattern { kind: reference("Vault"), prefixes: &[b"vault:"], anywhere: &[] },
     Pattern { kind: reference("AWS"), prefixes: AWS, anywhere: &["{{resolve:"] },
     Pattern { kind: reference("Azure Key Vault"), prefixes: &[], anywhere: &["@Microsoft.KeyVault("] },
@@ -134,7 +134,7 @@ impl Placeholder {
     /// Like [`Self::refusal`], for what an example file or a failed script has in place of a key. That can be an
     /// ordinary setting, so only ask this if the current value has a password or key.
     pub fn filler_refusal(new: &[u8], current: &[u8], name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
-        let problem = "looks like null, changeme, a $VARIABLE, an error, a merge conflict or a masked key, and would replace a real key";
+        let problem = "looks like null, changeme, a variable, an error or a masked key, and would replace a real key";
         Self::unless_allowed(problem, name, labels).filter(|_| is_filler(new) && !is_filler(current))
     }
 
@@ -143,27 +143,29 @@ impl Placeholder {
         labels.get(ALLOW_PLACEHOLDER_LABEL).is_none_or(|value| value != "true").then(|| {
             format!(
                 "the new value {problem}; to store it as it is, first run `wardroom secret update --label-add \
-             {ALLOW_PLACEHOLDER_LABEL}=true {name}`"
+                 {ALLOW_PLACEHOLDER_LABEL}=true {name}`"
             )
         })
     }
 }
 
 fn is_filler(value: &[u8]) -> bool {
-    const WORDS: &str = "null undefined none nil changeme replaceme todo novalue redacted sensitive sensitivevalue masked \
-                         objectobject concealedby1password system.security.securestring";
+    const WORDS: &str = "null undefined none nil changeme replaceme todo novalue redacted sensitive sensitivevalue \
+                         masked notfound objectobject concealedby1password system.security.securestring";
     const RESPONSES: [&str; 5] = ["{error:", "{errors:", "{message:", "html", "!doctypehtml"];
-    let letters = || value.iter().filter(|byte| !b"\"'<>[]()-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
+    let letters = || value.iter().filter(|byte| !b"\"'<>[]()*-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
     let is_document = value.trim_ascii_start().starts_with(b"{") || value.trim_ascii_start().starts_with(b"<");
     let is_one_word = !value.trim_ascii().iter().any(u8::is_ascii_whitespace);
+    let has = |text: &&str| value.windows(text.len()).any(|part| part == text.as_bytes());
     let is_name = |name: &[u8]| name.iter().all(|byte| byte.is_ascii_uppercase() || b"_{}".contains(byte));
-    let is_variable = value.starts_with(b"${{") || value.trim_ascii().strip_prefix(b"$").is_some_and(is_name);
+    let is_expression = value.starts_with(b"${{") || value.starts_with(b"{{");
+    let is_variable = is_expression || value.trim_ascii().strip_prefix(b"$").is_some_and(is_name);
     WORDS.split(' ').any(|word| letters().eq(word.bytes()))
         || (is_document && RESPONSES.iter().any(|start| letters().take(start.len()).eq(start.bytes())))
         || is_variable
-        || letters().all(|byte| "{}*•".as_bytes().contains(&byte))
+        || letters().all(|byte| "{}•".as_bytes().contains(&byte))
         || value.split(|&byte| byte == b'\n').any(|line| line.starts_with(b"<<<<<<< "))
-        || (is_one_word && (value.ends_with(b"...") || value.windows(4).any(|part| part == b"****")))
+        || (is_one_word && (value.ends_with(b"...") || ["****", "••••"].iter().any(has)))
 }
 
 /// Returns whether `value` starts with `marker`, and has at least one more byte that could continue a placeholder.

@@ -124,10 +124,9 @@ pub(crate) fn replacement_refusal(
     }
 
     let has_retire_hook = context.replica.read(|state| state.retire_hooks().contains_key(&secret.id));
-    let has_token = |value| keys_in(value).iter().any(|key| tokens_in(key).next().is_some());
     let fingerprint = context.keyring.master_key().fingerprint(&context.config.cluster_id, secret.id.as_str(), new);
     let is_rollback = secret.versions.values().any(|version| version.fingerprint == fingerprint);
-    if has_retire_hook && !is_rollback && has_token(current) && !has_token(new) {
+    if has_retire_hook && !is_rollback && loses_key(current, new) {
         let problem = "has nothing that looks like a key, and the retire hook would revoke the one that it replaces";
         return Placeholder::unless_allowed(problem, &secret.name, &secret.labels);
     }
@@ -146,6 +145,17 @@ pub(crate) fn replacement_refusal(
     }
     (old_value == OldValue::Erased)
         .then(|| format!("{problem}, so they would not be gone; replace them, or omit --erase-old"))
+}
+
+/// Whether `current` has something that looks like a random key, and `new` does not.
+fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
+    let has_token = |value| keys_in(value).iter().any(|key| tokens_in(key).next().is_some());
+    // An error message may contain an id that looks like a key.
+    let is_sentence = |value: &SecretBytes| {
+        let words = value.expose().split(|&byte| byte == b' ');
+        words.filter(|word| !word.is_empty() && word.iter().all(u8::is_ascii_alphabetic)).count() >= 2
+    };
+    has_token(current) && (!has_token(new) || (is_sentence(new) && !is_sentence(current)))
 }
 
 /// Whether a value is only whitespace, such as the line ending that a hook still prints after its command has failed.
