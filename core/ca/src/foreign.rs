@@ -49,6 +49,8 @@ pub enum CertificateProblem {
     NotYetValid,
     Unreadable,
     WrongKey,
+    WrongOrder,
+    EncryptedKey,
 }
 
 impl fmt::Display for CertificateProblem {
@@ -59,6 +61,8 @@ impl fmt::Display for CertificateProblem {
             Self::NotYetValid => f.write_str("is a certificate that is not valid yet"),
             Self::Unreadable => f.write_str("has a certificate that is truncated or damaged"),
             Self::WrongKey => f.write_str("has a private key that matches none of its certificates"),
+            Self::WrongOrder => f.write_str("does not have its key's certificate first, as servers require"),
+            Self::EncryptedKey => f.write_str("has a private key that needs a passphrase"),
         }
     }
 }
@@ -86,11 +90,19 @@ impl ForeignCertificate {
         if certificates.has_unreadable || (!certificates.list.is_empty() && has_joined_pem_lines(value)) {
             problems.push(CertificateProblem::Unreadable);
         }
-        if !certificates.list.is_empty()
-            && let Some(public_key) = public_key_of_private_key(value)
-            && !certificates.list.iter().any(|certificate| certificate.public_key == public_key)
+        if certificates.list.is_empty() {
+            return problems;
+        }
+        if let Some(public_key) = public_key_of_private_key(value) {
+            match certificates.list.iter().position(|certificate| certificate.public_key == public_key) {
+                None => problems.push(CertificateProblem::WrongKey),
+                Some(0) => {}
+                Some(_) => problems.push(CertificateProblem::WrongOrder),
+            }
+        }
+        if ["BEGIN ENCRYPTED ", "4,ENCRYPTED"].iter().any(|mark| memchr::memmem::find(value, mark.as_bytes()).is_some())
         {
-            problems.push(CertificateProblem::WrongKey);
+            problems.push(CertificateProblem::EncryptedKey);
         }
         problems
     }
@@ -443,6 +455,8 @@ mod tests {
             (web.pem[..200].to_owned(), 2026, Some(CertificateProblem::Unreadable)),
             (format!("{}{}", web.key.trim_end(), web.pem), 2026, Some(CertificateProblem::Unreadable)),
             (format!("{}{}", web.pem, other.key), 2026, Some(CertificateProblem::WrongKey)),
+            (format!("{}{}{}", web.key, other.pem, web.pem), 2026, Some(CertificateProblem::WrongOrder)),
+            (web.key.replace("PRIVATE", "ENCRYPTED PRIVATE") + &web.pem, 2026, Some(CertificateProblem::EncryptedKey)),
         ] {
             assert_eq!(ForeignCertificate::problems(text.as_bytes(), ms(year)), Vec::from_iter(expected));
         }
