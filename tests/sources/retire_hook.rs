@@ -134,7 +134,7 @@ fn a_key_is_the_same_without_its_newline_and_never_comes_back() {
     assert_eq!(demo.line("secret exposure key@1 --format json").json()["versions"], serde_json::json!([1, 2]));
     rotate(&demo, "bravo").ok();
     await_destroyed(&demo, 1);
-    assert_eq!(retired(&demo), "key v2 alpha\n");
+    assert_eq!(retired(&demo), "key v2 alpha\nkey v1 alpha\n", "the provider may know only one spelling");
     rotate(&demo, "alpha\r\n").refused(7, &["revoked or retired at its provider"]);
     demo.line("secret rotate key --generate 8 --yes").ok();
 }
@@ -446,4 +446,13 @@ fn a_rotation_warns_of_a_program_that_is_only_reloaded() {
     let warnings = demo.feed(&["secret", "rotate", "key", "-", "--yes", "--detach"], b"bravo").err;
     assert!(warnings.contains("reloaded can fail when v1 is withdrawn"), "{warnings}");
     assert!(!warnings.contains("restarted can fail"), "{warnings}");
+}
+
+#[test]
+fn a_signalled_program_that_has_not_read_the_new_key_does_not_verify_it() {
+    let demo = demo();
+    let create = "service create --name deaf --update-monitor 1s --secret source=key,on-change=signal:CONT";
+    demo.line(&format!("{create} -- sleep 1000")).ok();
+    let result = rotate(&demo, "bravo").ok();
+    assert!(result.contains("not read yet, so untested") && !result.contains("verified"), "{result}");
 }

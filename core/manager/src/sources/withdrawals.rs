@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use wardroom_api::v1;
+use wardroom_keys::SecretBytes;
 use wardroom_state::command::{Command, CredentialChange, Statements, StepResult};
 use wardroom_state::model::credential::{Credential, CredentialKey, Identity, Kind, Use};
 use wardroom_state::model::ids::SecretId;
@@ -248,29 +249,42 @@ fn still_works(state: &State, secret: &SecretId, identity: &Identity) -> bool {
     state.credentials_of(secret).any(|(_, credential)| credential.works() && identity.covers(&credential.identity))
 }
 
-/// Decrypts an old key, and passes it to the secret's retire hook, the program that revokes it at its provider. The
-/// error is a message for operators.
+/// Passes an old key to the secret's retire hook, the program that revokes it at its provider. The error is a message
+/// for operators.
+///
+/// Versions may spell one key differently, such as with a byte order mark, and the provider may know only one of the
+/// spellings. So the hook gets each of them.
 async fn run_retire_hook(context: &Context, key: &CredentialKey, credential: &Credential) -> Result<(), String> {
-    let hook_and_value = context.replica.read(|state| {
-        let hook = state.retire_hooks().get(&key.secret)?.name.clone();
-        // Revoking a version destroys its value, so the credential's record keeps a copy for this purpose.
-        if let Some(revoked_value) = &credential.retained_value {
-            return Some((hook, revoked_value.version.clone(), revoked_value.encrypted.clone()));
-        }
-        let version = state.version(&key.secret, key.version)?;
-        Some((hook, version.id.clone(), version.encrypted.clone()?))
+    let hook = context.replica.read(|state| state.retire_hooks().get(&key.secret).map(|hook| hook.name.clone()));
+    let values: Vec<_> = context.replica.read(|state| {
+        let same_keys = state.credentials_of(&key.secret).filter(|(_, other)| other.identity == credential.identity);
+        let values = same_keys.filter_map(|(key, other)| {
+            // Revoking a version destroys its value, so the credential's record keeps a copy for this purpose.
+            if let Some(revoked) = &other.retained_value {
+                return Some((key.version, revoked.version.clone(), revoked.encrypted.clone()));
+            }
+            let version = state.version(&key.secret, key.version)?;
+            Some((key.version, version.id.clone(), version.encrypted.clone()?))
+        });
+        values.collect()
     });
-    let Some((hook, version_id, encrypted)) = hook_and_value else {
+    let Some(hook) = hook.filter(|_| !values.is_empty()) else {
         return Err("the value no longer exists; revoke it at the provider yourself".to_owned());
     };
 
-    let bytes =
-        secret_values::decrypt(context, &key.secret, &version_id, &encrypted).map_err(|error| error.to_string())?;
-    let fingerprint = equal_values::shared_fingerprint(context, &bytes);
-    let old_value = OldValue { secret: &credential.secret_name, version: key.version, bytes: &bytes };
-    context.hooks.retire(&hook, old_value).await.map_err(|error| error.to_string())?;
-    drop(bytes);
-    record(context, CredentialChange::NoteRetired { fingerprint }).await;
+    let mut retired: Vec<SecretBytes> = Vec::new();
+    for (version, id, encrypted) in values.into_iter().rev() {
+        let bytes = secret_values::decrypt(context, &key.secret, &id, &encrypted).map_err(|error| error.to_string())?;
+        if !retired.iter().any(|done| done.equals(bytes.expose())) {
+            let old_value = OldValue { secret: &credential.secret_name, version, bytes: &bytes };
+            context.hooks.retire(&hook, old_value).await.map_err(|error| error.to_string())?;
+            retired.push(bytes);
+        }
+    }
+    if let Some(fingerprint) = retired.into_iter().next().map(|bytes| equal_values::shared_fingerprint(context, &bytes))
+    {
+        record(context, CredentialChange::NoteRetired { fingerprint }).await;
+    }
     Ok(())
 }
 
