@@ -63,6 +63,7 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
     ] {
         rotate(filler, &[]).refused(7, &["would replace a real key"]);
     }
+    rotate("-----BEGIN CERTIFICATE-----\nMIIBszCCAVmg", &[]).refused(7, &["truncated or damaged"]);
     rotate("Bearer sk_9fK2mQ7xLp4Rt8Wz", &["--erase-old"]).refused(7, &["still has every password and key"]);
     rotate(&value("us"), &["--erase-old"]).refused(7, &["still has every password and key"]);
     let two_keys = |other: &str| format!("A=sk_9fK2mQ7xLp4Rt8Wz\nB={other}");

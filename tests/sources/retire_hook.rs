@@ -206,9 +206,6 @@ fn a_key_waits_while_it_is_in_use_in_another_format() {
         )
     };
     rotate(&demo, &value("A", "X")).ok();
-    for error in ["Forbidden", "Request failed (id 3f2a9c1e77b44d0a9c55)"] {
-        rotate(&demo, error).refused(7, &["nothing that looks like a key"]);
-    }
     rotate(&demo, &value("A", "Y")).ok();
     await_finding(&demo, 2, "the secret key has the same value or key in its v3");
 
@@ -220,6 +217,15 @@ fn a_key_waits_while_it_is_in_use_in_another_format() {
     demo.line("secret rm copy").ok();
     await_destroyed(&demo, 2);
     await_destroyed(&demo, 3);
+}
+
+#[test]
+fn an_error_with_an_id_does_not_replace_a_key() {
+    let demo = demo();
+    rotate(&demo, "sk_9fK2mQ7xLp4Rt8Wz").ok();
+    for error in ["Forbidden", "Request failed (id 3f2a9c1e77b44d0a9c55)", r#"{"trace":"3f2a9c1e77b44d0a9c55"}"#] {
+        rotate(&demo, error).refused(7, &["does not look like a key"]);
+    }
 }
 
 #[test]

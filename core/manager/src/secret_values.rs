@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use wardroom_api::ValueCheck;
 use wardroom_api::scan::{extract_pieces, tokens_in};
-use wardroom_ca::ForeignCertificate;
+use wardroom_ca::{CertificateProblem, ForeignCertificate};
 use wardroom_keys::{Placeholder, SecretBytes, ValueContext, normalize_to_utf8};
 use wardroom_state::command::{Command, NewVersion};
 use wardroom_state::model::ids::{SecretId, VersionId};
@@ -117,6 +117,9 @@ pub(crate) fn replacement_refusal(
     if placeholder.is_some() || keys_in(current).is_empty() || secret.template == Template::Golang {
         return placeholder;
     }
+    if let Some(defect) = certificate_defect(new).filter(|_| certificate_defect(current).is_none()) {
+        return Placeholder::unless_allowed(&defect.to_string(), &secret.name, &secret.labels);
+    }
     if let Some(refusal) =
         Placeholder::filler_refusal(trim_value(new).expose(), current.expose(), &secret.name, &secret.labels)
     {
@@ -127,7 +130,7 @@ pub(crate) fn replacement_refusal(
     let fingerprint = context.keyring.master_key().fingerprint(&context.config.cluster_id, secret.id.as_str(), new);
     let is_rollback = secret.versions.values().any(|version| version.fingerprint == fingerprint);
     if has_retire_hook && !is_rollback && loses_key(current, new) {
-        let problem = "has nothing that looks like a key, and the retire hook would revoke the one that it replaces";
+        let problem = "does not look like a key, and the retire hook would revoke the one that it replaces";
         return Placeholder::unless_allowed(problem, &secret.name, &secret.labels);
     }
 
@@ -147,15 +150,23 @@ pub(crate) fn replacement_refusal(
         .then(|| format!("{problem}, so they would not be gone; replace them, or omit --erase-old"))
 }
 
+/// Why no program can use the value's certificate. A server that is only signalled would fail at its next start.
+fn certificate_defect(value: &SecretBytes) -> Option<CertificateProblem> {
+    // These problems do not depend on the time.
+    let mut problems = ForeignCertificate::problems(value.expose(), 0).into_iter();
+    problems.find(|problem| matches!(problem, CertificateProblem::WrongKey | CertificateProblem::Unreadable))
+}
+
 /// Whether `current` has something that looks like a random key, and `new` does not.
 fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
     let has_token = |value| keys_in(value).iter().any(|key| tokens_in(key).next().is_some());
     // An error message may contain an id that looks like a key.
-    let is_sentence = |value: &SecretBytes| {
+    let is_message = |value: &SecretBytes| {
         let words = value.expose().split(|&byte| byte == b' ');
-        words.filter(|word| !word.is_empty() && word.iter().all(u8::is_ascii_alphabetic)).count() >= 2
+        matches!(trim_value(value).expose().first(), Some(b'{' | b'<'))
+            || words.filter(|word| !word.is_empty() && word.iter().all(u8::is_ascii_alphabetic)).count() >= 2
     };
-    has_token(current) && (!has_token(new) || (is_sentence(new) && !is_sentence(current)))
+    has_token(current) && (!has_token(new) || (is_message(new) && !is_message(current)))
 }
 
 /// Whether a value is only whitespace, such as the line ending that a hook still prints after its command has failed.
