@@ -263,7 +263,8 @@ async fn a_manager_starts_with_everything_it_had_applied_before_its_shutdown() {
     let index = fleet.manager(0).replica().index();
     fleet.kill(0).await;
     fleet.start(0).await;
-    assert_eq!(fleet.manager(0).replica().index(), index);
+    // An only manager elects itself at once, and may already have applied the first entry of its term.
+    assert!(fleet.manager(0).replica().index() >= index);
     assert!(fleet.manager(0).replica().read(|state| state.secrets().len()) == 1);
 }
 
