@@ -3,6 +3,7 @@
 
 use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanCheck};
+use wardroom_ca::{CertificateProblem, ForeignCertificate};
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::credential::{Kind, Stage};
@@ -70,6 +71,15 @@ pub(super) fn plan_checks(
     if has_private_key(&current) && !has_private_key(new_value) {
         let problem = "has no private key, but the current value has one; check that no file was missing";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+    }
+    // A server that rejects the value on a signal keeps running, so nothing else would save the one that works.
+    let is_usable = |value: &SecretBytes| {
+        let mut problems = ForeignCertificate::problems(value.expose(), 0).into_iter();
+        has_private_key(value) && problems.all(|problem| problem == CertificateProblem::NotYetValid)
+    };
+    if erase_old && is_usable(&current) && !is_usable(new_value) {
+        let problem = "may not work as a key and certificate, so the old one must stay for now; omit --erase-old";
+        checks.push(new_check(CheckLevel::Blocked, ValueCheck::Problem(problem).to_string()));
     }
     // Two values have the same `key_fingerprint` if they are equal after trimming.
     if erase_old && current.len() != new_value.len() && key_fingerprint(context, id, &current) == trimmed_fingerprint {
