@@ -1,8 +1,5 @@
 //! Searches files, directories, archives, git histories and images for secret values, both in plain text and encoded.
 
-mod digits;
-mod encodings;
-mod escapes;
 mod expansion;
 mod git;
 mod passages;
@@ -13,8 +10,8 @@ mod walk;
 use std::io;
 
 use aho_corasick::AhoCorasick;
+pub use wardroom_api::scan::for_each_decoding;
 
-pub use encodings::for_each_decoding;
 pub use git::{GitStatus, describe_blob_location, git_status};
 pub use passages::{Location, Marks, PassageSearch, find_passages};
 pub use staged::{StagedFile, staged_files};

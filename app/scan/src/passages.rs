@@ -14,7 +14,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use wardroom_api::scan::{CONTEXT_BYTES, PASSAGES_MAX, WINDOW, mark};
 use wardroom_api::v1::ScanResponse;
 
-use crate::encodings::for_each_decoding;
+use crate::for_each_decoding;
 use crate::staged::StagedFile;
 use crate::walk::Search;
 

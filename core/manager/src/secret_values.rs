@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::ValueCheck;
-use wardroom_api::scan::{extract_pieces, tokens_in};
+use wardroom_api::scan::{extract_pieces, for_each_decoding, pieces_in_base64, tokens_in};
 use wardroom_ca::{CertificateProblem, ForeignCertificate};
 use wardroom_keys::{Placeholder, SecretBytes, ValueContext, normalize_to_utf8};
 use wardroom_state::command::{Command, NewVersion};
@@ -183,16 +183,27 @@ fn keeps_all_keys(old: &SecretBytes, new: &SecretBytes) -> bool {
 /// Whether revoking the value with these `keys` may break `other`, because that has all of them in some format, or one
 /// that is surely a key. A UUID by itself is usually the id of a tenant or client.
 pub(crate) fn shares_key(keys: &BTreeSet<Vec<u8>>, other: &SecretBytes) -> bool {
-    let text = trim_value(other);
-    let is_shared = |key: &Vec<u8>| memchr::memmem::find(text.expose(), key).is_some();
+    // Hexadecimal keys work in either case.
+    let lowercase_keys: Vec<Vec<u8>> = keys.iter().map(|key| key.to_ascii_lowercase()).collect();
+    let mut shared = BTreeSet::new();
+    for_each_decoding(trim_value(other).expose(), &mut |_, text| {
+        let text = text.to_ascii_lowercase();
+        let found = keys.iter().zip(&lowercase_keys).filter(|(_, key)| memchr::memmem::find(&text, key).is_some());
+        shared.extend(found.map(|(key, _)| key));
+    });
     let is_uuid = |key: &[u8]| key.split(|&byte| byte == b'-').map(<[u8]>::len).eq([8, 4, 4, 4, 12]);
-    (!keys.is_empty() && keys.iter().all(is_shared))
-        || keys.iter().any(|key| is_shared(key) && tokens_in(key).next().is_some() && !is_uuid(key))
+    (!keys.is_empty() && shared.len() == keys.len())
+        || shared.iter().any(|key| tokens_in(key).next().is_some() && !is_uuid(key))
 }
 
+/// The passwords and keys in a value, without their encoding.
 pub(crate) fn keys_in(value: &SecretBytes) -> BTreeSet<Vec<u8>> {
+    let decoded = extract_pieces(trim_value(value).expose()).into_iter().flat_map(|piece| {
+        let inside = pieces_in_base64(&piece);
+        if inside.is_empty() { vec![piece] } else { inside }
+    });
     let mut keys = BTreeSet::new();
-    for piece in extract_pieces(trim_value(value).expose()) {
+    for piece in decoded {
         let mut tokens = tokens_in(&piece.whole).peekable();
         if tokens.peek().is_none() {
             keys.insert(piece.whole.iter().copied().filter(|byte| !b"\"'".contains(byte)).collect());

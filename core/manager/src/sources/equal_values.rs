@@ -19,10 +19,7 @@ const OTHERS_MAX: usize = 20;
 /// Lists the versions of other secrets that have the value of this version, and are stored or in use. Those in use come
 /// first.
 pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<SharedValue> {
-    let stored = context.replica.read(|state| state.version(id, version).cloned());
-    let Some(value) = stored.and_then(|stored| identities::decrypt_version(context, id, &stored)) else {
-        return Vec::new();
-    };
+    let Some(value) = value_of(context, id, version) else { return Vec::new() };
     let others = versions_with_value(context, &value).into_iter().filter(|(other, _)| other != id);
     let shared = others.map(|(other_secret, other_version)| SharedValue { version, other_secret, other_version });
     context.replica.read(|state| {
@@ -37,10 +34,9 @@ pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<Shared
 
 /// Lists the versions in use, of any secret, that have a key of this version in another format or beside other fields.
 /// A retire hook gets the whole value, and may revoke any key in it.
-pub(super) fn uses_of_keys_in(context: &Context, id: &SecretId, version: u32) -> Vec<Use> {
-    let stored = context.replica.read(|state| state.version(id, version).cloned());
-    let value = stored.and_then(|stored| identities::decrypt_version(context, id, &stored));
-    let Some(keys) = value.map(|value| keys_in(&value)).filter(|keys| !keys.is_empty()) else { return Vec::new() };
+pub(super) async fn uses_of_keys_in(context: &Context, id: &SecretId, version: u32) -> Vec<Use> {
+    let keys = value_of(context, id, version).map(|value| keys_in(&value));
+    let Some(keys) = keys.filter(|keys| !keys.is_empty()) else { return Vec::new() };
 
     let ids: Vec<SecretId> = context.replica.read(|state| state.secrets().keys().cloned().collect());
     let mut uses = Vec::new();
@@ -51,8 +47,14 @@ pub(super) fn uses_of_keys_in(context: &Context, id: &SecretId, version: u32) ->
                 uses.extend(context.replica.read(|state| as_use(state, &shared, context.time.now_ms(state))));
             }
         }
+        tokio::task::coop::consume_budget().await;
     }
     uses
+}
+
+fn value_of(context: &Context, id: &SecretId, version: u32) -> Option<SecretBytes> {
+    let stored = context.replica.read(|state| state.version(id, version).cloned())?;
+    identities::decrypt_version(context, id, &stored)
 }
 
 /// The reason to keep a credential working, if the other secret's version is in use.

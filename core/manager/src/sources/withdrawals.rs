@@ -111,7 +111,7 @@ pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
             values.iter().filter_map(|shared| equal_values::as_use(state, shared, context.time.now_ms(state))).collect()
         });
         if uses.is_empty() && key.kind == Kind::Key {
-            uses = equal_values::uses_of_keys_in(context, &key.secret, key.version);
+            uses = equal_values::uses_of_keys_in(context, &key.secret, key.version).await;
         }
         uses.truncate(uses::RECORDED_USES_MAX);
         if !uses.is_empty() {

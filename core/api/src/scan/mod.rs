@@ -5,11 +5,19 @@
 //! the window's hash. The manager sends the marks to the client. Wherever the client's text matches a mark, the client
 //! sends back the surrounding *passage*, and the manager checks whether that passage contains the piece.
 
+mod digits;
+mod encodings;
+mod escapes;
+
 use std::ops::Range;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD_NO_PAD;
 use percent_encoding::percent_decode_str;
 use serde_json::Value;
 use zeroize::Zeroizing;
+
+pub use encodings::for_each_decoding;
 
 /// The number of consecutive bytes of a password that are hashed, so that clients can search for it without knowing it.
 pub const WINDOW: usize = 8;
@@ -82,7 +90,7 @@ pub struct Piece {
 
 /// Computes the short hash (mark) by which clients search for a secret: the highest `bits` bits of a hash of `window`,
 /// keyed with `key`.
-#[inline] // Clients call this for every byte, and their crate is compiled with more optimization than this one.
+#[inline] // Clients call this for every byte.
 pub fn mark(window: [u8; WINDOW], key: u64, bits: u32) -> u32 {
     // Two rounds of multiply and shift are fast enough to hash every byte of an image, and distribute well enough for a
     // table.
@@ -118,6 +126,9 @@ pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
         collect_if_secret(value, &mut pieces);
     }
     for index in 0..pieces.len() {
+        pieces.extend(pieces_in_base64(&pieces[index]));
+    }
+    for index in 0..pieces.len() {
         let whole = Zeroizing::new(pieces[index].whole.to_vec());
         for token in tokens_in(&whole).filter(|token| token.len() < whole.len()) {
             collect_if_secret(token, &mut pieces);
@@ -143,6 +154,23 @@ pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
         }
     }
     pieces
+}
+
+/// The pieces of the text that a piece has in base64, as in Docker's `auth`, `Basic …` or a Kubernetes secret. Random
+/// bytes in base64 have none.
+pub fn pieces_in_base64(piece: &Piece) -> Vec<Piece> {
+    let last_word = piece.whole.rsplit(|byte| *byte == b' ').next().unwrap_or_default();
+    let digits = last_word.split(|byte| *byte == b'=').next().unwrap_or_default();
+    let decoded = Zeroizing::new(STANDARD_NO_PAD.decode(digits).unwrap_or_default());
+    let is_text = |text: &&str| text.chars().all(|character| !character.is_control() || character.is_whitespace());
+    let Some(text) = std::str::from_utf8(&decoded).ok().filter(is_text) else { return Vec::new() };
+
+    let login = text.split_once(':').filter(|(user, password)| {
+        is_alphanumeric_or(user, "_-.@$+") && !password.starts_with("//") && !password.starts_with(char::is_whitespace)
+    });
+    // Some providers take the key as the user name.
+    let passwords = login.map(|(_, password)| extract_pieces(password.as_bytes()));
+    passwords.filter(|passwords| !passwords.is_empty()).unwrap_or_else(|| extract_pieces(&decoded))
 }
 
 /// The random words in a piece such as `Bearer TOKEN` or `user:TOKEN@tcp(db)`. Base64 and a JWT are one word.
@@ -534,6 +562,19 @@ mod tests {
         assert_eq!(*pieces_to_search(b"app:Yq8vT2mBx4Kd77Lm@tcp(db)")[1].whole, b"Yq8vT2mBx4Kd77Lm");
         assert_eq!(*pieces_to_search("Grüße-Zq8vT2".as_bytes())[1].whole, b"Gr\xfc\xdfe-Zq8vT2");
         assert!(pieces_to_search(b"-----BEGIN CERTIFICATE-----\nMIIBszCCAVmgAwIBAgIU\n").is_empty());
+    }
+
+    #[test]
+    fn a_password_is_found_inside_base64() {
+        let inside = |plain: &[u8]| -> Vec<Vec<u8>> {
+            let header = format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(plain));
+            let pieces = pieces_in_base64(&extract_pieces(header.as_bytes())[0]);
+            pieces.iter().map(|piece| piece.whole.to_vec()).collect()
+        };
+        for plain in ["Zq8vT2mB\n", "ci:Zq8vT2mB", "amqp://ci:Zq8vT2mB@mq", r#"{"user":"app12345","pw":"Zq8vT2mB"}"#] {
+            assert_eq!(inside(plain.as_bytes()), [b"Zq8vT2mB"], "{plain}");
+        }
+        assert!(inside(b"Zq8vT2mB\x01\xfe").is_empty());
     }
 
     #[test]

@@ -3,10 +3,9 @@
 
 use std::ops::Range;
 
-use wardroom_api::scan::WINDOW;
-
-use crate::digits::{self, find_runs};
-use crate::escapes::{ESCAPES, Escape};
+use super::WINDOW;
+use super::digits::{self, find_runs};
+use super::escapes::{ESCAPES, Escape};
 
 /// How many bytes on each side of an escape sequence are decoded with it.
 ///
@@ -106,6 +105,7 @@ mod tests {
         assert_eq!(forms(&format!("://u:{percent}@h")), ["percent-encoded"]);
         let json = serde_json::to_string(VALUE).unwrap_or_default().replace('&', "\\u0026");
         assert_eq!(forms(&json), ["escaped"]);
+        assert_eq!(forms(&VALUE.as_bytes().escape_ascii().to_string()), ["escaped"]);
         for xml in ["pä&quot;ss&amp;w0rd/Zq8vT2mB", "a & b; p&#228;&#034;ss&#x26;w0rd&#x2F;Zq8vT2mB&"] {
             assert_eq!(forms(xml), ["XML-escaped"], "{xml}");
         }
@@ -132,7 +132,7 @@ mod tests {
 
     /// Returns pseudo-random bytes, which are the same in every test run.
     fn noise(length: usize) -> Vec<u8> {
-        (0..length as u64).map(|at| wardroom_api::scan::mark(at.to_le_bytes(), 1, 8).to_le_bytes()[0]).collect()
+        (0..length as u64).map(|at| crate::scan::mark(at.to_le_bytes(), 1, 8).to_le_bytes()[0]).collect()
     }
 
     #[test]

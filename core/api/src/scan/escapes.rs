@@ -1,19 +1,19 @@
 //! Decodes the encodings that replace some characters with escape sequences and leave all other characters unchanged.
 
-use crate::digits::decode_hex_pair;
+use super::digits::decode_hex_pair;
 
 /// An encoding whose escape sequences all start with the same byte.
-pub(crate) struct Escape {
+pub(super) struct Escape {
     /// The name of the encoding in the results of a scan.
-    pub(crate) name: &'static str,
+    pub(super) name: &'static str,
     /// The first byte of every escape sequence.
-    pub(crate) marker: u8,
+    pub(super) marker: u8,
     /// Receives the bytes after an escape character such as `%`, and returns whether they complete an escape sequence.
-    pub(crate) is_sequence: fn(&[u8]) -> bool,
-    pub(crate) decode: fn(&[u8]) -> Vec<u8>,
+    pub(super) is_sequence: fn(&[u8]) -> bool,
+    pub(super) decode: fn(&[u8]) -> Vec<u8>,
 }
 
-pub(crate) const ESCAPES: [Escape; 7] = [
+pub(super) const ESCAPES: [Escape; 7] = [
     // Windows programs often write UTF-16. For ASCII characters, removing the zero bytes is enough to decode it.
     Escape {
         name: "UTF-16",
@@ -25,7 +25,7 @@ pub(crate) const ESCAPES: [Escape; 7] = [
     Escape {
         name: "percent-encoded",
         marker: b'%',
-        is_sequence: |after_marker| parse_percent_escape(after_marker).is_some(),
+        is_sequence: |after_marker| parse_hex_byte(after_marker).is_some(),
         decode: decode_percent_escapes,
     },
     Escape { name: "escaped", marker: b'\\', is_sequence: is_backslash_escape, decode: decode_backslash_escapes },
@@ -80,27 +80,31 @@ fn decode_doubled(text: &[u8], marker: u8) -> Vec<u8> {
 /// Decodes the escapes of URLs, such as `%2F`.
 fn decode_percent_escapes(text: &[u8]) -> Vec<u8> {
     decode_sequences(text, b'%', |after_marker, decoded| {
-        let (byte, remaining) = parse_percent_escape(after_marker).unwrap_or((b'%', after_marker));
+        let (byte, remaining) = parse_hex_byte(after_marker).unwrap_or((b'%', after_marker));
         decoded.push(byte);
         remaining
     })
 }
 
 /// Parses the two hex digits that follow a `%`. Returns the byte that they encode, and the remaining text.
-fn parse_percent_escape(text: &[u8]) -> Option<(u8, &[u8])> {
+fn parse_hex_byte(text: &[u8]) -> Option<(u8, &[u8])> {
     let (digits, remaining) = text.split_first_chunk::<2>()?;
     digits.iter().all(u8::is_ascii_hexdigit).then(|| (decode_hex_pair(*digits), remaining))
 }
 
 fn is_backslash_escape(after_backslash: &[u8]) -> bool {
-    after_backslash.first().is_some_and(|next| next.is_ascii_punctuation() || b" nrtu".contains(next))
+    after_backslash.first().is_some_and(|next| next.is_ascii_punctuation() || b" nrtux".contains(next))
 }
 
-/// Decodes the escapes of JSON and shells, such as `\"`, `\n` and `\u0026`.
+/// Decodes the escapes of JSON and shells, such as `\"`, `\n`, `\x26` and `\u0026`.
 fn decode_backslash_escapes(text: &[u8]) -> Vec<u8> {
     decode_sequences(text, b'\\', |after_marker, decoded| {
         if let Some((character, remaining)) = parse_unicode_escape(after_marker) {
             decoded.extend_from_slice(character.encode_utf8(&mut [0; 4]).as_bytes());
+            return remaining;
+        }
+        if let Some((byte, remaining)) = after_marker.strip_prefix(b"x").and_then(parse_hex_byte) {
+            decoded.push(byte);
             return remaining;
         }
         let Some((byte, remaining)) = after_marker.split_first() else { return after_marker };

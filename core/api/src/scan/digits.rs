@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use wardroom_api::scan::WINDOW;
+use super::WINDOW;
 
 /// The shortest run of base64 digits that is worth decoding. It yields [`WINDOW`] bytes, and the scan cannot recognize
 /// a secret in fewer.
@@ -35,7 +35,7 @@ const BASE64_VALUES: [u8; 256] = {
 /// Decodes every run of base64 or hex digits in the text, and calls `visit` with the name of the encoding and the
 /// decoded bytes. Unrelated letters may directly precede the encoded data, so each run is decoded once for every
 /// offset at which a group of digits could start.
-pub(crate) fn decode_runs(text: &[u8], visit: &mut dyn FnMut(&'static str, &[u8])) {
+pub(super) fn decode_runs(text: &[u8], visit: &mut dyn FnMut(&'static str, &[u8])) {
     let mut sextets = Vec::new();
     let mut decoded = Vec::new();
     for range in find_runs(text, BASE64_RUN_MIN, |byte| BASE64_VALUES[usize::from(byte)] != NOT_A_DIGIT) {
@@ -65,7 +65,7 @@ pub(crate) fn decode_runs(text: &[u8], visit: &mut dyn FnMut(&'static str, &[u8]
 }
 
 /// Returns the range of each run of at least `min_length` consecutive bytes that `accepts` returns true for.
-pub(crate) fn find_runs(
+pub(super) fn find_runs(
     text: &[u8],
     min_length: usize,
     accepts: impl Fn(u8) -> bool,
@@ -113,7 +113,7 @@ fn decode_hex(digits: &[u8], decoded: &mut Vec<u8>) {
 }
 
 /// Returns the byte that two hex digits encode. The caller must have checked that both are hex digits.
-pub(crate) fn decode_hex_pair(digits: [u8; 2]) -> u8 {
+pub(super) fn decode_hex_pair(digits: [u8; 2]) -> u8 {
     // The low four bits of an ASCII digit are its value. Those of `A` and `a` are 1, so letters need 9 more.
     let [high, low] = digits.map(|digit| (digit & 0xf) + if digit > b'9' { 9 } else { 0 });
     high << 4 | low
