@@ -29,6 +29,8 @@ const SPLIT: &str = "split";
 const CONSUL_SPLIT_SUFFIX: &str = "_by";
 /// The text that the template engine writes for a field that does not exist.
 const NO_VALUE: &str = "<no value>";
+/// The end of `%!s(<nil>)`, which `printf` writes for such a field.
+const NO_VALUE_IN_PRINTF: &str = "(<nil>)";
 
 /// Returns the actions of a template, which are the texts between `{{` and `}}`.
 fn actions(template: &str) -> impl Iterator<Item = &str> {
@@ -205,8 +207,8 @@ struct TemplateOutput {
 impl fmt::Write for TemplateOutput {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         // The engine prints each value with its own `write_str` call. A missing value therefore arrives as exactly `<no
-        // value>`, and we need not search inside longer texts.
-        self.lacks_a_value |= text == NO_VALUE;
+        // value>`, unless `printf` has formatted it.
+        self.lacks_a_value |= text == NO_VALUE || text.contains(NO_VALUE_IN_PRINTF);
         if self.lacks_a_value {
             return Err(fmt::Error);
         }
@@ -538,7 +540,7 @@ mod tests {
         assert!(missing.contains("line 2") && missing.contains("gone"), "{missing}");
         let null = expand_with_app(app, "{{ .Data.data.null }}").unwrap_err();
         assert!(null.ends_with("it is null"), "{null}");
-        for function in ["toUpper", "upper", "split \",\"", "shell"] {
+        for function in ["toUpper", "upper", "split \",\"", "shell", "printf \"a:%s\""] {
             let outcome = expand_with_app(app, &format!("{{{{ .Data.data.gone | {function} }}}}"));
             assert!(outcome.is_err(), "{function}: {outcome:?}");
         }

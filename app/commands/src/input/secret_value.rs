@@ -142,6 +142,9 @@ pub(super) fn display_path(path: &Path) -> String {
 fn addition_notes(value: &[u8], trim: bool) -> Vec<String> {
     let stored_as_is = format!("(stored as is, {} bytes)", value.len());
     let mut notes = Vec::new();
+    if trim && value.ends_with(b"\n") && std::str::from_utf8(value).is_err() && normalize_to_utf8(value).is_none() {
+        notes.push("the value is not text, and --trim removes its last byte; omit --trim for a binary key".to_owned());
+    }
     for addition in additions(value) {
         match addition {
             Addition::Newline if trim => {}

@@ -354,7 +354,7 @@ pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &s
     connection.close().await;
     let Some(other) = namesake else { return Ok(()) };
     let problem = format!("{other} is another account, and may have the same password");
-    Err(replace_control_characters(&format!("{problem}; once nothing needs it, run: ALTER USER {other} ACCOUNT LOCK;"))
+    Err(replace_control_characters(&format!("{problem}; once nothing needs it, run: ALTER USER {other} ACCOUNT LOCK"))
         .into())
 }
 
