@@ -229,6 +229,22 @@ fn an_error_with_an_id_does_not_replace_a_key() {
 }
 
 #[test]
+fn a_key_waits_while_it_is_in_use_in_another_encoding() {
+    let plain = "sk+A9fK2/mQ7xLp4Rt8Wz";
+    let docker_config = r#"{"auths":{"registry.example":{"auth":"Y2k6c2srQTlmSzIvbVE3eExwNFJ0OFd6"}}}"#;
+    let url = "https://ci:sk%2BA9fK2%2FmQ7xLp4Rt8Wz@api.example";
+    for (value, copy) in [(plain, docker_config), (docker_config, plain), (docker_config, url), (url, docker_config)] {
+        let demo = demo();
+        rotate(&demo, value).ok();
+        demo.feed(&["secret", "create", "copy", "-"], copy.as_bytes()).ok();
+        rotate(&demo, "sk_B3dVn5Zq8vT2mBx4Kd").ok();
+        await_finding(&demo, 2, "the secret copy has");
+        demo.line("secret rm copy").ok();
+        await_destroyed(&demo, 2);
+    }
+}
+
+#[test]
 fn a_supplied_key_outlasts_a_generated_successor() {
     let demo = demo();
     demo.line("secret rotate key --generate 32 --yes").ok();
@@ -461,4 +477,25 @@ fn a_signalled_program_that_has_not_read_the_new_key_does_not_verify_it() {
     demo.line(&format!("{create} -- sleep 1000")).ok();
     let result = rotate(&demo, "bravo").ok();
     assert!(result.contains("not read yet, so untested") && !result.contains("verified"), "{result}");
+}
+
+#[test]
+fn the_old_value_is_erased_only_once_a_signalled_program_has_read_the_new_one() {
+    let demo = demo();
+    demo.feed(&["secret", "create", "tls", "-"], b"first").ok();
+    let read = r#"read -r value <"$WARDROOM_SECRETS_DIR/tls"; echo "has $value""#;
+    let script = format!(
+        "trap : HUP; {read}; until [ -e {}/go ]; do sleep 0.1; done; {read}; exec sleep 1000",
+        demo.dir.display()
+    );
+    let grant = "--secret=source=tls,on-change=signal:HUP";
+    demo.feed(&["service", "create", "--name=web", "--update-monitor=1s", grant, "--", "sh", "-c", &script], b"").ok();
+    until("the first read", || demo.line("service logs web").ok().contains("has").then_some(()));
+
+    let rotation = demo.feed(&["secret", "rotate", "tls", "-", "--erase-old", "--yes"], b"second");
+    rotation.refused(124, &["until web reads the new value", "read its logs first"]);
+    let first_state = || demo.line("secret inspect tls").json()[0]["Versions"][0]["State"].clone();
+    assert_ne!(first_state(), "destroyed");
+    fs::write(demo.dir.join("go"), "").unwrap();
+    until("the erasure", || (first_state() == "destroyed").then_some(()));
 }

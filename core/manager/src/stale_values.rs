@@ -5,6 +5,7 @@
 //! All decisions depend only on the reads that workers have reported, so a new leader makes the same decisions.
 
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState, Reading};
+use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::VersionState;
 use wardroom_state::model::service::{Executor, OnChange, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
@@ -117,6 +118,19 @@ fn lacks_proof(state: &State, task: &Task, file: &SecretFile) -> bool {
 
 fn may_be_stale(state: &State, task: &Task, file: &SecretFile) -> bool {
     matches!(version_in_use(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown)
+}
+
+/// Whether a program was signalled to replace this version, and has not read its successor. It may have rejected that,
+/// and then only this version is known to work.
+pub(crate) fn is_kept_after_signal(state: &State, secret: &SecretId, version: u32) -> bool {
+    state.tasks_with(secret).filter(|task| task.is_live()).any(|task| {
+        let files = task.files.iter().filter(|file| file.secret == *secret);
+        let files = files.flat_map(|file| state.file_and_copies_in_templates(task, file));
+        files.filter(|file| matches!(file.on_change, OnChange::Signal(_))).any(|file| {
+            matches!(version_in_use(state, task, &file), VersionInUse::Earlier(key, _)
+                if key.secret == *secret && key.version == version && state.memory_copy(&key).is_some())
+        })
+    })
 }
 
 /// Returns when a running task is replaced if its program has still not read the new version of `file`. The program

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Grant, OnChange, Reading, Service, ServiceSpec, Task};
+use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, Service, ServiceSpec, Task};
 use wardroom_api::{ClusterView, ProgramHealth, RESTARTS_LABEL, TaskActivity};
 use wardroom_spec::enum_names;
 use wardroom_view::copies::swarm;
@@ -164,7 +164,6 @@ fn units_left_behind(view: &ClusterView, service: Option<&Service>, file: &FileR
 fn why_only_delivered(view: &ClusterView, file: &FileRecord) -> Option<&'static str> {
     let task = view.tasks.get(&file.task_id)?;
     let spec = view.services.get(&task.service_id)?.spec.as_ref()?;
-    let is_signalled = |grant: &Grant| grant.secret_id == file.secret_id && grant.on_change() == OnChange::Signal;
     if spec.executor() == Executor::Files {
         let has_reloaded = TaskActivity::parse(&task.message) == Some(TaskActivity::Reloaded);
         match ProgramHealth::parse(&task.health) {
@@ -174,7 +173,7 @@ fn why_only_delivered(view: &ClusterView, file: &FileRecord) -> Option<&'static 
             _ if has_reloaded => {}
             _ => return Some("not watched"),
         }
-    } else if !spec.runs_once() && !spec.grants.iter().any(is_signalled) {
+    } else if !spec.runs_once() && !copies::reads::is_signalled(view, spec, &file.secret_id) {
         return None;
     }
     let insertions = secrets::insertions_of_task(view, task);

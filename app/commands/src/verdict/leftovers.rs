@@ -111,7 +111,13 @@ pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, se
         let tasks = copies::abbreviated_list(&Vec::from_iter(tasks));
         verdict.note(NoteLevel::Warning, format!("restart the running programs that have read the value: {tasks}"));
         let is_blocked = inputs.view.secrets.get(secret_id).is_some_and(|secret| awaits_value(inputs.view, secret));
-        let condition = if is_blocked { ", but new tasks wait until the secret has a value" } else { "" };
+        let condition = if is_blocked {
+            ", but new tasks wait until the secret has a value".to_owned()
+        } else if restartable.iter().any(|file| copies::reads::has_ignored_signal(inputs.view, file)) {
+            format!(", but {}", copies::reads::CHECK_BEFORE_RESTART)
+        } else {
+            String::new()
+        };
         let text = format!("`wardroom service update --force SERVICE` restarts those of a service{condition}");
         verdict.note(NoteLevel::Info, text);
     }

@@ -10,6 +10,7 @@ use wardroom_state::model::rotation::{Rotation, RotationPhase};
 use wardroom_state::model::secret::{ExpiringVersion, Secret};
 
 use crate::reconcile::decision::Decision;
+use crate::stale_values::is_kept_after_signal;
 use crate::worklist::Scope;
 
 /// Destroys the old versions of secrets that are due for destruction.
@@ -47,7 +48,7 @@ fn destroy_replaced_versions(state: &State, secret: &Secret) -> Option<Command> 
     let mut versions = Vec::new();
     for version in secret.versions.values().filter(|version| version.number < verified_version && version.is_old()) {
         let is_replaced = replaced_values.contains(&state.fingerprint_ignoring_trim(&secret.id, version));
-        if is_replaced && state.reason_to_keep(&secret.id, version.number).is_none() {
+        if is_replaced && !is_needed(state, &secret.id, version.number) {
             versions.push(version.number);
         }
     }
@@ -57,6 +58,10 @@ fn destroy_replaced_versions(state: &State, secret: &Secret) -> Option<Command> 
 
     let why = format!("every task has proved v{verified_version}");
     Some(Command::DestroyVersions { secret: secret.id.clone(), versions, why })
+}
+
+fn is_needed(state: &State, secret: &SecretId, version: u32) -> bool {
+    state.reason_to_keep(secret, version).is_some() || is_kept_after_signal(state, secret, version)
 }
 
 /// The secret's rotations that were told to destroy the value that they replace.
@@ -74,7 +79,7 @@ fn destroy_expired_versions(state: &State, now_ms: i64, decision: &mut Decision)
             decision.wake_at(expires_at_ms);
             break;
         }
-        if state.reason_to_keep(secret, version).is_none() {
+        if !is_needed(state, secret, version) {
             expired_versions.entry(secret).or_default().insert(version);
         }
     }

@@ -88,7 +88,7 @@ pub(crate) fn describe_use(reason: &Use, secret: &str, version: u32, kind: Kind)
         }
         Use::InMemory { location, service: Some(service) } => credential_use(
             ByPerson,
-            format!("{location} may still use it, and has not restarted"),
+            format!("{location} may still use it; restart it, unless its logs show that it rejects the new value"),
             &format!("service update --force {service}"),
         ),
         Use::InMemory { location, service: None } | Use::RemovedSecret { location, .. } => {

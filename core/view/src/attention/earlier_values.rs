@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::host_files::{CONTAINER, short_unit_name};
-use wardroom_api::v1::{Executor, FileRecord, Grant, OnChange, Service, ServiceSpec, Task, TaskState};
+use wardroom_api::v1::{Executor, FileRecord, Service, ServiceSpec, Task, TaskState};
 use wardroom_api::{ClusterView, service_of};
 
 use super::{About, Check, Findings, Severity};
@@ -60,7 +60,6 @@ pub(super) fn add_findings(
             Cause::Rotated => format!("service {name} still uses an earlier value of {secret}"),
         };
         let when = if cause == Cause::Rotated { "before the rotation, but not since" } else { "earlier" };
-        let is_signalled = |grant: &Grant| grant.secret_id == secret_id && grant.on_change() == OnChange::Signal;
         let (fix, command) = match spec.executor() {
             Executor::Files => ("", reads::reread_command(spec, secret)),
             // A new task would wait for a value, so a restart would stop the service.
@@ -68,7 +67,7 @@ pub(super) fn add_findings(
                 ("; give it a new value, or stop the service", format!("wardroom why {name} {secret}"))
             }
             // A program that has rejected the new value would not start with it either.
-            _ if spec.grants.iter().any(is_signalled) => (
+            _ if reads::is_signalled(view, spec, secret_id) => (
                 "; if it has rejected the new value, roll the secret back, and otherwise restart its tasks",
                 format!("wardroom service logs {name}"),
             ),

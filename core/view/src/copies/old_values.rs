@@ -6,6 +6,7 @@ use std::fmt;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Rotation, RotationPhase, Secret, Service, Task};
 
+use super::reads;
 use crate::{credentials, format, grants, members, rotations, secrets, service_status};
 
 /// How long the erasure may take after a successful rotation before the old value is reported.
@@ -126,6 +127,7 @@ pub enum Obstacle {
     FailingService(String),
     PinnedBy(String),
     PausedUpdate(String),
+    IgnoredSignal(String),
     UnreachableNode(String),
     FailingRetireHook(String),
     EnabledAccount(String),
@@ -138,6 +140,7 @@ impl fmt::Display for Obstacle {
             Self::FailingService(service) => write!(f, "{service} is running"),
             Self::PinnedBy(service) => write!(f, "{service} no longer pins it"),
             Self::PausedUpdate(service) => write!(f, "the paused update of {service} is resumed"),
+            Self::IgnoredSignal(service) => write!(f, "{service} reads the new value, which it may have rejected"),
             Self::UnreachableNode(node) => write!(f, "{node} is reachable"),
             Self::FailingRetireHook(hook) => write!(f, "the retire hook {hook} succeeds"),
             Self::EnabledAccount(account) => write!(f, "the account {account} is disabled"),
@@ -184,7 +187,8 @@ pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64)
     obstacles
 }
 
-/// Why the service cannot move off this version of the secret: it pins the version, fails, or has a paused update.
+/// Why the service cannot move off this version of the secret: it pins the version, fails, has a paused update,
+/// or has ignored its signal.
 fn service_obstacle(
     view: &ClusterView,
     service: &Service,
@@ -204,7 +208,9 @@ fn service_obstacle(
     if service_status::is_update_paused(service) {
         return Some(Obstacle::PausedUpdate(name.to_owned()));
     }
-    None
+    let mut used = tasks.iter().flat_map(|task| reads::values_in_use(view, task));
+    used.any(|file| file.secret_id == secret_id && file.version == version && reads::has_ignored_signal(view, file))
+        .then(|| Obstacle::IgnoredSignal(name.to_owned()))
 }
 
 fn node_has_version(view: &ClusterView, node_id: &str, secret_id: &str, version: u32) -> bool {

@@ -4,7 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::host_files::{IN_VARIABLES, RELOADED, short_unit_name};
 use wardroom_api::legacy::Feature;
-use wardroom_api::v1::{Executor, FileRecord, FileRecordState, MemoryCopy, Reading, Secret, ServiceSpec, Task};
+use wardroom_api::v1::{
+    Executor, FileRecord, FileRecordState, MemoryCopy, OnChange, Reading, Secret, ServiceSpec, Task,
+};
 use wardroom_api::{ClusterView, service_of};
 
 use crate::secrets;
@@ -35,6 +37,27 @@ fn is_proved_unused(view: &ClusterView, file: &FileRecord) -> bool {
 /// The record of the version that the task's program has read most recently from the file `target`.
 pub(crate) fn version_in_use<'a>(view: &'a ClusterView, task: &Task, target: &str) -> Option<&'a FileRecord> {
     values_in_use(view, task).into_iter().find(|file| file.target == target)
+}
+
+/// What to check before the restart of a program that was signalled, but has not read the new value.
+pub const CHECK_BEFORE_RESTART: &str = "a signalled program may have rejected the new value, and would not start with \
+                                        it, so read its logs first";
+
+/// Whether the service's programs may get a signal when the secret changes, also through a template.
+pub fn is_signalled(view: &ClusterView, spec: &ServiceSpec, secret_id: &str) -> bool {
+    let mut copies = view.insertions.owned_by(secret_id);
+    let is_in_template = copies.any(|copy| service_of(&copy.task_name) == spec.name);
+    let mut signals = spec.grants.iter().filter(|grant| grant.on_change() == OnChange::Signal);
+    signals.any(|grant| is_in_template || grant.secret_id == secret_id)
+}
+
+/// Whether the program that has read this file was signalled to read another version, and has not done so.
+pub fn has_ignored_signal(view: &ClusterView, file: &FileRecord) -> bool {
+    let Some(task) = view.tasks.get(&file.task_id) else { return false };
+    let spec = view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
+    spec.is_some_and(|spec| is_signalled(view, spec, &file.secret_id))
+        && task.files.iter().any(|own| own.secret_id == file.secret_id && own.version != file.version)
+        && values_in_use(view, task).contains(&file)
 }
 
 /// The command that restarts the service's programs, so that they read the secret again. wardroom does not run the

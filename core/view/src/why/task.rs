@@ -297,8 +297,12 @@ fn check_read(view: &ClusterView, task: &v1::Task, spec: &v1::ServiceSpec, file_
     match reads::version_in_use(view, task, &file_record.target) {
         Some(earlier) if earlier.secret_id == file_record.secret_id => {
             let command = reads::reread_command(spec, &file_record.secret_name);
+            let mut advice = format!("restart the program to load v{version}: {command}");
+            if reads::has_ignored_signal(view, earlier) {
+                advice = format!("{}; then {advice}", reads::CHECK_BEFORE_RESTART);
+            }
             let link = Link::inconclusive(Step::Read, format!("{text} and still uses v{}", earlier.version))
-                .with_advice(format!("restart the program to load v{version}: {command}"))
+                .with_advice(advice)
                 .with_command(command);
             Link { uses_earlier_version: true, ..link }
         }
