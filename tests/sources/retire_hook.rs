@@ -233,7 +233,8 @@ fn a_key_waits_while_it_is_in_use_in_another_encoding() {
     let plain = "sk+A9fK2/mQ7xLp4Rt8Wz";
     let docker_config = r#"{"auths":{"registry.example":{"auth":"Y2k6c2srQTlmSzIvbVE3eExwNFJ0OFd6"}}}"#;
     let url = "https://ci:sk%2BA9fK2%2FmQ7xLp4Rt8Wz@api.example";
-    for (value, copy) in [(plain, docker_config), (docker_config, plain), (docker_config, url), (url, docker_config)] {
+    let encoded = [(plain, docker_config), (docker_config, plain), (docker_config, url), (url, docker_config)];
+    for (value, copy) in encoded.into_iter().chain([("<sk+A9fK2/mQ7xLp4Rt8Wz>", plain), (plain, &plain[1..])]) {
         let demo = demo();
         rotate(&demo, value).ok();
         demo.feed(&["secret", "create", "copy", "-"], copy.as_bytes()).ok();
@@ -493,9 +494,24 @@ fn the_old_value_is_erased_only_once_a_signalled_program_has_read_the_new_one() 
     until("the first read", || demo.line("service logs web").ok().contains("has").then_some(()));
 
     let rotation = demo.feed(&["secret", "rotate", "tls", "-", "--erase-old", "--yes"], b"second");
-    rotation.refused(124, &["until web reads the new value", "read its logs first"]);
+    rotation.refused(124, &["until web reads the new value", "read its logs first", "rollback tls"]);
+    assert!(demo.line("status --all").out.contains("web still uses an earlier value of tls"));
     let first_state = || demo.line("secret inspect tls").json()[0]["Versions"][0]["State"].clone();
     assert_ne!(first_state(), "destroyed");
     fs::write(demo.dir.join("go"), "").unwrap();
     until("the erasure", || (first_state() == "destroyed").then_some(()));
+}
+
+#[test]
+fn an_incomplete_file_replaces_no_key() {
+    let demo = demo();
+    let key = "-----BEGIN OPENSSH PRIVATE KEY-----\n".to_owned()
+        + &"b3BlbnNzaC1rZXktdjEAAAAABG5vbmU\n".repeat(7)
+        + "-----END OPENSSH PRIVATE KEY-----\n";
+    for (name, value) in [("ssh", key.as_str()), ("json", r#"{"key":"sk_A9fK2mQ7xLp4Rt8Wz","model":"large"}"#)] {
+        demo.feed(&["secret", "create", "--trim", name, "-"], value.as_bytes()).ok();
+        assert_eq!(demo.line(&format!("secret inspect {name}")).json()[0]["Versions"][0]["Size"], value.len());
+        let start = &value.as_bytes()[..value.len() - 35];
+        demo.feed(&["secret", "rotate", name, "-", "--yes"], start).refused(7, &["ends in the middle"]);
+    }
 }

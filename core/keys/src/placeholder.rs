@@ -143,15 +143,15 @@ impl Placeholder {
         labels.get(ALLOW_PLACEHOLDER_LABEL).is_none_or(|value| value != "true").then(|| {
             format!(
                 "the new value {problem}; to store it as it is, first run `wardroom secret update --label-add \
-                 {ALLOW_PLACEHOLDER_LABEL}=true {name}`"
+                 {ALLOW_PLACEHOLDER_LABEL}=true {name}`, which turns such checks off until you remove the label"
             )
         })
     }
 }
 
 fn is_filler(value: &[u8]) -> bool {
-    const WORDS: &str = "null undefined none nil changeme replaceme todo novalue redacted sensitive sensitivevalue \
-                         masked notfound objectobject concealedby1password system.security.securestring";
+    const WORDS: &str = "null undefined none nil false changeme replaceme todo novalue redacted sensitive \
+                         sensitivevalue masked notfound objectobject concealedby1password system.security.securestring";
     const RESPONSES: [&str; 5] = ["{error:", "{errors:", "{message:", "html", "!doctypehtml"];
     let letters = || value.iter().filter(|byte| !b"\"'<>[]()*-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
     let is_document = value.trim_ascii_start().starts_with(b"{") || value.trim_ascii_start().starts_with(b"<");

@@ -120,6 +120,9 @@ pub(crate) fn replacement_refusal(
     if let Some(defect) = certificate_defect(new).filter(|_| certificate_defect(current).is_none()) {
         return Placeholder::unless_allowed(&defect.to_string(), &secret.name, &secret.labels);
     }
+    if is_cut_off(new) && !is_cut_off(current) {
+        return Placeholder::unless_allowed("ends in the middle of a key or of JSON", &secret.name, &secret.labels);
+    }
     if let Some(refusal) =
         Placeholder::filler_refusal(trim_value(new).expose(), current.expose(), &secret.name, &secret.labels)
     {
@@ -141,8 +144,8 @@ pub(crate) fn replacement_refusal(
     let problem = "the new value still has every password and key of the current one";
     if has_retire_hook {
         return Some(format!(
-            "{problem}, which the retire hook would revoke; to change only the rest, an admin removes the hook for \
-             this rotation with `wardroom secret update --retire-off {}`",
+            "{problem}, which the retire hook would revoke; to change only the rest, an admin removes the hook with \
+             `wardroom secret update --retire-off {}`, and sets it again after the rotation",
             secret.name
         ));
     }
@@ -155,6 +158,15 @@ fn certificate_defect(value: &SecretBytes) -> Option<CertificateProblem> {
     // These problems do not depend on the time.
     let mut problems = ForeignCertificate::problems(value.expose(), 0).into_iter();
     problems.find(|problem| matches!(problem, CertificateProblem::WrongKey | CertificateProblem::Unreadable))
+}
+
+/// Whether the value is only the start of a PEM file or of a JSON object, as after an incomplete paste.
+fn is_cut_off(value: &SecretBytes) -> bool {
+    let text = trim_value(value);
+    let count = |boundary: &str| memchr::memmem::find_iter(text.expose(), boundary).count();
+    let is_open_object = text.expose().starts_with(b"{")
+        && serde_json::from_slice::<serde_json::Value>(text.expose()).is_err_and(|error| error.is_eof());
+    is_open_object || count("-----BEGIN ") > count("-----END ")
 }
 
 /// Whether `current` has something that looks like a random key, and `new` does not.
@@ -192,8 +204,12 @@ pub(crate) fn shares_key(keys: &BTreeSet<Vec<u8>>, other: &SecretBytes) -> bool 
         shared.extend(found.map(|(key, _)| key));
     });
     let is_uuid = |key: &[u8]| key.split(|&byte| byte == b'-').map(<[u8]>::len).eq([8, 4, 4, 4, 12]);
+    let is_surely_key = |key: &[u8]| tokens_in(key).next().is_some() && !is_uuid(key);
+    // One of the two was pasted with something around it, or incompletely.
+    let is_part_of_key = |part: &Vec<u8>| keys.iter().any(|key| memchr::memmem::find(key, part).is_some());
     (!keys.is_empty() && shared.len() == keys.len())
-        || shared.iter().any(|key| tokens_in(key).next().is_some() && !is_uuid(key))
+        || shared.iter().any(|key| is_surely_key(key))
+        || keys_in(other).iter().any(|part| is_part_of_key(part) && (keys.len() == 1 || is_surely_key(part)))
 }
 
 /// The passwords and keys in a value, without their encoding.

@@ -52,7 +52,8 @@ pub const TRIM_SUFFIX: &str = "|trim";
 pub fn trim_value(value: &SecretBytes) -> SecretBytes {
     let converted_if_needed = normalize_to_utf8(value.expose());
     let mut text = converted_if_needed.as_ref().unwrap_or(value).expose();
-    if let Some(line) = text.strip_suffix(b"\n") {
+    // OpenSSH cannot load its keys without the final newline.
+    if let Some(line) = text.strip_suffix(b"\n").filter(|line| !line.ends_with(b"OPENSSH PRIVATE KEY-----")) {
         text = line.strip_suffix(b"\r").unwrap_or(line);
     }
     SecretBytes::new(text.to_vec())

@@ -72,6 +72,10 @@ pub(super) fn plan_checks(
         let problem = "has no private key, but the current value has one; check that no file was missing";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
     }
+    if has_private_key(&current) && !has_passphrase(&current) && has_passphrase(new_value) {
+        let problem = "needs a passphrase, but the current key does not; a server may be unable to load it";
+        checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+    }
     // A server that rejects the value on a signal keeps running, so nothing else would save the one that works.
     let is_usable = |value: &SecretBytes| {
         let mut problems = ForeignCertificate::problems(value.expose(), 0).into_iter();
@@ -116,6 +120,10 @@ fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> 
 }
 
 fn has_private_key(value: &SecretBytes) -> bool {
-    const END_OF_LABEL: &[u8] = b"PRIVATE KEY-----";
-    value.expose().windows(END_OF_LABEL.len()).any(|part| part == END_OF_LABEL)
+    memchr::memmem::find(value.expose(), b"PRIVATE KEY-----").is_some()
+}
+
+/// Whether the value is an encrypted key by itself. Beside a certificate, that is one of the certificate's problems.
+fn has_passphrase(value: &SecretBytes) -> bool {
+    value.expose().starts_with(b"-----BEGIN ENCRYPTED ") && ForeignCertificate::from_value(value.expose()).is_none()
 }
