@@ -160,6 +160,17 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     if let Some(text) = delivery.unreachable_text() {
         verdict.note(NoteLevel::Warning, text);
     }
+    let mut files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
+    if let Some(file) = files.find(|file| copies::reads::has_ignored_signal(view, file)) {
+        let service = wardroom_api::service_of(&file.task_name);
+        let text = format!(
+            "{service} was signalled, but still uses v{}; if `wardroom service logs {service}` shows that it rejects \
+             the new value, run `wardroom secret rollback {}` before it restarts",
+            file.version,
+            display_name(&rotation.secret_name)
+        );
+        verdict.note(NoteLevel::Warning, text);
+    }
     let kept = copies::files_without_grant(view, secret_id).filter(|file| file.version != *to);
     if let Some(used) = copies::describe_files_without_grant(view, kept) {
         verdict.note(NoteLevel::Warning, format!("an earlier version is no longer granted, but {used}"));

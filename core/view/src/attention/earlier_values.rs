@@ -188,6 +188,8 @@ fn why_outdated<'a>(
     }
 
     let delivery = secrets::file_record(view, task, file)?;
+    // A signalled program has had its time during the rotation.
+    let time_to_reread_ms = if reads::has_ignored_signal(view, used_value) { 0 } else { time_to_reread_ms };
     let had_time_to_read =
         secrets::is_verified_delivery(delivery) && now_ms >= delivery.since_ms.saturating_add(time_to_reread_ms);
     had_time_to_read.then_some((file.secret_id.as_str(), Cause::Rotated))
