@@ -289,6 +289,11 @@ fn write_if_changed(job: &Job, access: &Access, secrets_dir: &Path) -> Result<()
         return Ok(());
     }
 
+    // An editor may have failed to save the template.
+    if job.file.exists() && contents.is_empty() && read_template(&job.template)?.is_empty() {
+        return Err(unreadable_template(&job.template, "it is empty").hint("restore it, or remove its output file"));
+    }
+
     warn_of_lost_access(&job.file, access);
     replace_file(job, &contents, access).map_err(|error| {
         let hint = match error.kind() {
