@@ -3,6 +3,7 @@
 use std::fs;
 
 use harness::process::Demo;
+use harness::skip::installed_or_skip;
 use harness::until::until;
 use serde_json::Value;
 
@@ -514,4 +515,33 @@ fn an_incomplete_file_replaces_no_key() {
         let start = &value.as_bytes()[..value.len() - 35];
         demo.feed(&["secret", "rotate", name, "-", "--yes"], start).refused(7, &["ends in the middle"]);
     }
+}
+
+#[test]
+fn a_private_key_in_another_format_is_the_same_key() {
+    if !installed_or_skip("a_private_key_in_another_format_is_the_same_key", "tools", &["openssl"]) {
+        return;
+    }
+    let demo = demo();
+    let openssl = |line: &str| {
+        let output =
+            std::process::Command::new("openssl").args(line.split(' ')).current_dir(&demo.dir).output().unwrap();
+        assert!(output.status.success(), "{line}");
+        fs::read_to_string(demo.dir.join(line.rsplit(' ').next().unwrap())).unwrap()
+    };
+    let key = openssl("ecparam -name prime256v1 -genkey -noout -out key");
+    let converted = openssl("pkcs8 -topk8 -nocrypt -in key -out converted");
+    let other = openssl("genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-256 -out other");
+    let erase = |value: &str| demo.feed(&["secret", "rotate", "tls", "-", "--erase-old", "--yes"], value.as_bytes());
+
+    demo.feed(&["secret", "create", "tls", "-"], key.as_bytes()).ok();
+    erase(&converted).refused(7, &["still has every password and key"]);
+    demo.feed(&["secret", "rotate", "tls", "-", "--yes"], converted.as_bytes()).ok();
+    let _ = demo.line("secret revoke tls@1 --yes");
+    assert!(demo.line("secret exposure tls@1").out.contains("it is also the value of tls@2"));
+    erase(&other).ok();
+
+    rotate(&demo, &key).ok();
+    rotate(&demo, &converted).ok();
+    await_finding(&demo, 2, "the secret key has the same value or key in its v3");
 }

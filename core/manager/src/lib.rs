@@ -23,7 +23,7 @@
 //! | `membership/` | adds and removes the members of Raft |
 //! | `disk_keys/` | rotates the keys of this manager's disk |
 //! | `maintenance/` | loops for clocks, disk space and format upgrades |
-//! | `placement`, `stale_values`, `runner`, `secret_values`, `worklist/` | rules that several of the above follow |
+//! | `placement`, `stale_values`, `runner`, `secret_values`, `value_keys`, `worklist/` | rules that the above share |
 //! | `context/` | the handles and tables that all of the above share |
 //! | `propose/` | gets a command committed, on any manager |
 //! | `raft/` | consensus and its storage; the only user of openraft |
@@ -66,6 +66,7 @@ mod stale_values;
 mod status_table;
 #[cfg(test)]
 mod tests;
+mod value_keys;
 mod wire;
 mod worklist;
 

@@ -1,11 +1,8 @@
 //! Checks, encrypts and decrypts the values of secrets, whether they come from an operator, a hook or a source.
 
-use std::collections::BTreeSet;
-
 use wardroom_api::ValueCheck;
-use wardroom_api::scan::{extract_pieces, for_each_decoding, pieces_in_base64, tokens_in};
 use wardroom_ca::{CertificateProblem, ForeignCertificate};
-use wardroom_keys::{Placeholder, SecretBytes, ValueContext, normalize_to_utf8};
+use wardroom_keys::{Placeholder, SecretBytes, ValueContext};
 use wardroom_state::command::{Command, NewVersion};
 use wardroom_state::model::ids::{SecretId, VersionId};
 use wardroom_state::model::secret::{EncryptedValue, Secret, Template, ValueExpiry};
@@ -13,6 +10,7 @@ use wardroom_state::validate::{CONFIG_PREFIX, SOURCE_PREFIX};
 use wardroom_state::{Feature, State};
 
 use crate::context::Context;
+use crate::value_keys::{ValueKeys, trim_value};
 use crate::wire::error::Failure;
 use crate::wire::value_origin::ValueOrigin;
 
@@ -114,7 +112,8 @@ pub(crate) fn replacement_refusal(
         return Some("the new value contains only whitespace; check what has produced it".to_owned());
     }
     let placeholder = Placeholder::refusal(new.expose(), Some(current.expose()), &secret.name, &secret.labels);
-    if placeholder.is_some() || keys_in(current).is_empty() || secret.template == Template::Golang {
+    let keys = ValueKeys::of(current);
+    if placeholder.is_some() || keys.is_empty() || secret.template == Template::Golang {
         return placeholder;
     }
     if let Some(defect) = certificate_defect(new).filter(|_| certificate_defect(current).is_none()) {
@@ -138,11 +137,12 @@ pub(crate) fn replacement_refusal(
     }
 
     // A value that differs only in its line ending is recognized as the same credential.
-    if !keeps_all_keys(current, new) || trim_value(current).equals(trim_value(new).expose()) {
+    if !keys.are_all_in(new) || trim_value(current).equals(trim_value(new).expose()) {
         return None;
     }
     let problem = "the new value still has every password and key of the current one";
-    if has_retire_hook {
+    // In other cases, such as the repair of an incomplete paste, the hook waits instead.
+    if has_retire_hook && keys.count_unchanged_in(new) == keys.len() {
         return Some(format!(
             "{problem}, which the retire hook would revoke; to change only the rest, an admin removes the hook with \
              `wardroom secret update --retire-off {}`, and sets it again after the rotation",
@@ -171,7 +171,7 @@ fn is_cut_off(value: &SecretBytes) -> bool {
 
 /// Whether `current` has something that looks like a random key, and `new` does not.
 fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
-    let has_token = |value| keys_in(value).iter().any(|key| tokens_in(key).next().is_some());
+    let has_token = |value| ValueKeys::of(value).has_token();
     // An error message may contain an id that looks like a key.
     let is_message = |value: &SecretBytes| {
         let words = value.expose().split(|&byte| byte == b' ');
@@ -184,61 +184,6 @@ fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
 /// Whether a value is only whitespace, such as the line ending that a hook still prints after its command has failed.
 pub(crate) fn is_blank(value: &SecretBytes) -> bool {
     trim_value(value).expose().trim_ascii().is_empty()
-}
-
-/// Whether `new` has all passwords and keys of `old`, as after an edit of another field or of the file's format.
-fn keeps_all_keys(old: &SecretBytes, new: &SecretBytes) -> bool {
-    let old_keys = keys_in(old);
-    !old_keys.is_empty() && old_keys.is_subset(&keys_in(new))
-}
-
-/// Whether revoking the value with these `keys` may break `other`, because that has all of them in some format, or one
-/// that is surely a key. A UUID by itself is usually the id of a tenant or client.
-pub(crate) fn shares_key(keys: &BTreeSet<Vec<u8>>, other: &SecretBytes) -> bool {
-    // Hexadecimal keys work in either case.
-    let lowercase_keys: Vec<Vec<u8>> = keys.iter().map(|key| key.to_ascii_lowercase()).collect();
-    let mut shared = BTreeSet::new();
-    for_each_decoding(trim_value(other).expose(), &mut |_, text| {
-        let text = text.to_ascii_lowercase();
-        let found = keys.iter().zip(&lowercase_keys).filter(|(_, key)| memchr::memmem::find(&text, key).is_some());
-        shared.extend(found.map(|(key, _)| key));
-    });
-    let is_uuid = |key: &[u8]| key.split(|&byte| byte == b'-').map(<[u8]>::len).eq([8, 4, 4, 4, 12]);
-    let is_surely_key = |key: &[u8]| tokens_in(key).next().is_some() && !is_uuid(key);
-    // One of the two was pasted with something around it, or incompletely.
-    let is_part_of_key = |part: &Vec<u8>| keys.iter().any(|key| memchr::memmem::find(key, part).is_some());
-    (!keys.is_empty() && shared.len() == keys.len())
-        || shared.iter().any(|key| is_surely_key(key))
-        || keys_in(other).iter().any(|part| is_part_of_key(part) && (keys.len() == 1 || is_surely_key(part)))
-}
-
-/// The passwords and keys in a value, without their encoding.
-pub(crate) fn keys_in(value: &SecretBytes) -> BTreeSet<Vec<u8>> {
-    let decoded = extract_pieces(trim_value(value).expose()).into_iter().flat_map(|piece| {
-        let inside = pieces_in_base64(&piece);
-        if inside.is_empty() { vec![piece] } else { inside }
-    });
-    let mut keys = BTreeSet::new();
-    for piece in decoded {
-        let mut tokens = tokens_in(&piece.whole).peekable();
-        if tokens.peek().is_none() {
-            keys.insert(piece.whole.iter().copied().filter(|byte| !b"\"'".contains(byte)).collect());
-        }
-        keys.extend(tokens.map(<[u8]>::to_vec));
-    }
-    keys
-}
-
-/// Returns the value as the `--trim` option would store it: normalized to UTF-8 text where that applies, and without
-/// trailing line endings.
-pub(crate) fn trim_value(value: &SecretBytes) -> SecretBytes {
-    let text = normalize_to_utf8(value.expose());
-    let mut bytes = text.as_ref().unwrap_or(value).expose();
-    // Remove all trailing line endings, as a hook does if it reads the value with `$(cat)`.
-    while let [start @ .., b'\n' | b'\r'] = bytes {
-        bytes = start;
-    }
-    SecretBytes::new(bytes.to_vec())
 }
 
 /// Returns warnings about a secret's new value, such as an expired certificate, for the operator to review before a

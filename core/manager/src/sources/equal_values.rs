@@ -10,17 +10,18 @@ use wardroom_state::model::secret::SharedValue;
 use wardroom_view::time;
 
 use crate::context::Context;
-use crate::secret_values::{keys_in, shares_key, trim_value};
 use crate::sources::{identities, uses};
+use crate::value_keys::{ValueKeys, trim_value};
 
 /// How many other versions are listed for one value.
 const OTHERS_MAX: usize = 20;
 
-/// Lists the versions of other secrets that have the value of this version, and are stored or in use. Those in use come
-/// first.
+/// Lists the versions that are stored or in use, and have the value of this version: those of other secrets, and its
+/// successors that have all its keys in another form. Those in use come first.
 pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<SharedValue> {
     let Some(value) = value_of(context, id, version) else { return Vec::new() };
     let others = versions_with_value(context, &value).into_iter().filter(|(other, _)| other != id);
+    let others = others.chain(successors_with_keys(context, id, version, &value));
     let shared = others.map(|(other_secret, other_version)| SharedValue { version, other_secret, other_version });
     context.replica.read(|state| {
         let (used, unused): (Vec<_>, Vec<_>) =
@@ -32,17 +33,31 @@ pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<Shared
     })
 }
 
+fn successors_with_keys(context: &Context, id: &SecretId, version: u32, value: &SecretBytes) -> Vec<(SecretId, u32)> {
+    let later: Vec<u32> = context.replica.read(|state| {
+        let numbers = state.secrets().get(id).into_iter().flat_map(|secret| secret.versions.keys().copied());
+        numbers.filter(|number| *number > version).collect()
+    });
+    let (keys, equal) = (ValueKeys::of(value), versions_in(context, id, value));
+    let has_keys = |number: &u32| value_of(context, id, *number).is_some_and(|other| keys.are_all_in(&other));
+    later
+        .into_iter()
+        .filter(|number| !equal.contains(number) && has_keys(number))
+        .map(|number| (id.clone(), number))
+        .collect()
+}
+
 /// Lists the versions in use, of any secret, that have a key of this version in another format or beside other fields.
 /// A retire hook gets the whole value, and may revoke any key in it.
 pub(super) async fn uses_of_keys_in(context: &Context, id: &SecretId, version: u32) -> Vec<Use> {
-    let keys = value_of(context, id, version).map(|value| keys_in(&value));
+    let keys = value_of(context, id, version).map(|value| ValueKeys::of(&value));
     let Some(keys) = keys.filter(|keys| !keys.is_empty()) else { return Vec::new() };
 
     let ids: Vec<SecretId> = context.replica.read(|state| state.secrets().keys().cloned().collect());
     let mut uses = Vec::new();
     for secret in ids.iter().filter_map(|id| context.replica.read(|state| state.secrets().get(id).cloned())) {
         for other in secret.versions.values().filter(|other| (&secret.id, other.number) != (id, version)) {
-            if identities::decrypt_version(context, &secret.id, other).is_some_and(|value| shares_key(&keys, &value)) {
+            if identities::decrypt_version(context, &secret.id, other).is_some_and(|value| keys.are_needed_by(&value)) {
                 let shared = SharedValue { version, other_secret: secret.id.clone(), other_version: other.number };
                 uses.extend(context.replica.read(|state| as_use(state, &shared, context.time.now_ms(state))));
             }

@@ -14,8 +14,9 @@ use wardroom_state::model::secret::{Secret, Version};
 use wardroom_state::{Feature, State};
 
 use crate::context::Context;
-use crate::secret_values::{self, trim_value};
+use crate::secret_values;
 use crate::sources::requests::{SourcePath, database_path, issuing_source_path};
+use crate::value_keys::trim_value;
 
 /// Whether the cluster's format is new enough to record which database account or key each version of a secret is.
 pub(crate) fn supports_credential_records(state: &State) -> bool {

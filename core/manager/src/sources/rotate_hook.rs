@@ -5,8 +5,9 @@ use wardroom_state::model::secret::{Schedule, Secret};
 
 use crate::context::Context;
 use crate::hooks::OldValue;
-use crate::secret_values::{is_blank, keys_in, shares_key};
+use crate::secret_values::is_blank;
 use crate::sources::{equal_values, requests};
+use crate::value_keys::ValueKeys;
 use crate::wire::error::Failure;
 
 /// Returns the value that the hook has created. The caller must store it, or [`discard`] it.
@@ -28,7 +29,7 @@ pub(crate) async fn run(context: &Context, secret: &Secret) -> Result<SecretByte
 /// result as the end of a sentence.
 pub(crate) async fn discard(context: &Context, secret: &Secret, output: &SecretBytes) -> String {
     let current = requests::current_value(context, &secret.id).ok().flatten();
-    let is_in_use = current.is_some_and(|current| shares_key(&keys_in(&current), output));
+    let is_in_use = current.is_some_and(|current| ValueKeys::of(&current).are_needed_by(output));
     if is_in_use || is_blank(output) || !equal_values::versions_with_value(context, output).is_empty() {
         return String::new();
     }

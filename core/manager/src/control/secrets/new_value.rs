@@ -16,6 +16,7 @@ use crate::control::plan::new_check;
 use crate::secret_values;
 use crate::sources;
 use crate::sources::identities::{fingerprint_variants, key_fingerprint};
+use crate::value_keys::ValueKeys;
 use crate::wire::legacy;
 
 /// Returns the warnings and blocking checks for rotating a secret to `new_value`.
@@ -58,8 +59,8 @@ pub(super) fn plan_checks(
         checks.push(new_check(CheckLevel::Blocked, text));
     }
     if erase_old || context.replica.read(|state| state.retire_hooks().contains_key(id)) {
-        let old_keys = secret_values::keys_in(&current);
-        let (kept, all) = (old_keys.intersection(&secret_values::keys_in(new_value)).count(), old_keys.len());
+        let old_keys = ValueKeys::of(&current);
+        let (kept, all) = (old_keys.count_unchanged_in(new_value), old_keys.len());
         if (1..all).contains(&kept) {
             let problem = format!(
                 "keeps {kept} of the {all} passwords and keys of the old one; replace those too if they have leaked; \

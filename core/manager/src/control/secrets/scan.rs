@@ -19,7 +19,7 @@ use crate::auth::member::Member;
 use crate::context::Context;
 use crate::control::call::{Call, CallResult};
 use crate::control::secrets::StoredVersion;
-use crate::secret_values::trim_value;
+use crate::value_keys::trim_value;
 use crate::wire::SameNames;
 use crate::wire::error::Failure;
 

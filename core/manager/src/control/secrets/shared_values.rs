@@ -22,6 +22,7 @@ pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool
     });
     let selected = versions.into_iter().filter(|version| is_selected(*version));
     let mut found: Vec<SharedValue> = selected.flat_map(|version| equal_values::find(call, id, version)).collect();
+    found.retain(|shared| shared.other_secret != *id || !is_selected(shared.other_version));
     call.replica.read(|state| {
         if let Some(member) = Member::for_caller(state, &call.caller) {
             found.retain(|shared| member.owns(state.secret_name(&shared.other_secret)));
@@ -38,6 +39,7 @@ pub(super) fn warnings(call: &Call, id: &SecretId, shared: &[SharedValue], effec
             let effect =
                 if is_used && state.has_working_credential(id, *version) { effect } else { "is not erased there" };
             let holder = match state.secrets().get(other_secret) {
+                Some(other) if other.id == *id => format!("v{}, in another form,", shared.other_version),
                 Some(other) => format!("the secret {}", other.name),
                 None => "a reader of a removed secret".to_owned(),
             };
