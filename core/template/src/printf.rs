@@ -27,7 +27,13 @@ pub(super) fn register_limited_printf(template: Template, budget: &Budget) -> Te
             return Err(TemplateError::Exec("printf requires a quoted format, followed by its values".to_owned()));
         };
         check_and_charge(format, values, &budget)?;
-        call_builtin_printf(args).map(Value::from)
+        let text = call_builtin_printf(args)?;
+        // Go writes its complaints into the result, as in `%!d(string=VALUE)`, where nobody would notice them.
+        if text.contains("%!") && !args.iter().any(|argument| argument.to_string().contains("%!")) {
+            let problem = "printf has a missing value, or one that does not fit its format; use %s for text";
+            return Err(TemplateError::Exec(problem.to_owned()));
+        }
+        Ok(text.into())
     })
 }
 

@@ -29,8 +29,6 @@ const SPLIT: &str = "split";
 const CONSUL_SPLIT_SUFFIX: &str = "_by";
 /// The text that the template engine writes for a field that does not exist.
 const NO_VALUE: &str = "<no value>";
-/// The end of `%!s(<nil>)`, which `printf` writes for such a field.
-const NO_VALUE_IN_PRINTF: &str = "(<nil>)";
 
 /// Returns the actions of a template, which are the texts between `{{` and `}}`.
 fn actions(template: &str) -> impl Iterator<Item = &str> {
@@ -207,8 +205,8 @@ struct TemplateOutput {
 impl fmt::Write for TemplateOutput {
     fn write_str(&mut self, text: &str) -> fmt::Result {
         // The engine prints each value with its own `write_str` call. A missing value therefore arrives as exactly `<no
-        // value>`, unless `printf` has formatted it.
-        self.lacks_a_value |= text == NO_VALUE || text.contains(NO_VALUE_IN_PRINTF);
+        // value>`, and we need not search inside longer texts.
+        self.lacks_a_value |= text == NO_VALUE;
         if self.lacks_a_value {
             return Err(fmt::Error);
         }
@@ -231,6 +229,10 @@ fn template_functions(source: &str, secrets_dir: &Path, budget: &Budget) -> Temp
         .func(SECRET, move |args| Ok(text_reader.read(args)?.as_str().to_value()))
         .func(&format!("{SECRET}{CONSUL_SECRET_SUFFIX}"), move |args| {
             Ok(to_vault_object(&fields_reader.read(args)?, &raw_json))
+        })
+        .func("json", |args| match single_argument("json", args)? {
+            Value::Nil => Err(TemplateError::Exec("json: a field has no value".to_owned())),
+            value => Ok(go_template::to_json(value).to_string().to_value()),
         })
         .func("toJSON", move |args| {
             let json = raw_for_compact.to_json(single_argument("toJSON", args)?);
@@ -540,7 +542,7 @@ mod tests {
         assert!(missing.contains("line 2") && missing.contains("gone"), "{missing}");
         let null = expand_with_app(app, "{{ .Data.data.null }}").unwrap_err();
         assert!(null.ends_with("it is null"), "{null}");
-        for function in ["toUpper", "upper", "split \",\"", "shell", "printf \"a:%s\""] {
+        for function in ["toUpper", "upper", "split \",\"", "shell", "json", "printf \"a:%s\""] {
             let outcome = expand_with_app(app, &format!("{{{{ .Data.data.gone | {function} }}}}"));
             assert!(outcome.is_err(), "{function}: {outcome:?}");
         }
