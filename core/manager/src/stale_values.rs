@@ -126,10 +126,10 @@ pub(crate) fn is_kept_after_signal(state: &State, secret: &SecretId, version: u3
     state.tasks_with(secret).filter(|task| task.is_live()).any(|task| {
         let files = task.files.iter().filter(|file| file.secret == *secret);
         let files = files.flat_map(|file| state.file_and_copies_in_templates(task, file));
-        files.filter(|file| matches!(file.on_change, OnChange::Signal(_))).any(|file| {
-            matches!(version_in_use(state, task, &file), VersionInUse::Earlier(key, _)
-                if key.secret == *secret && key.version == version && state.memory_copy(&key).is_some())
-        })
+        let mut signalled = files.filter(|file| matches!(file.on_change, OnChange::Signal(_)));
+        let mut keys = state.file_records_of_task(&task.id).map(|(key, _)| key);
+        signalled.any(|file| matches!(version_in_use(state, task, &file), VersionInUse::Earlier(..)))
+            && keys.any(|key| key.secret == *secret && key.version == version && state.memory_copy(key).is_some())
     })
 }
 

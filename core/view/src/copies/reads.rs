@@ -16,7 +16,8 @@ use crate::secrets;
 pub(crate) fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
     let mut latest_by_target: BTreeMap<&str, &FileRecord> = BTreeMap::new();
     for file in secrets::file_records_of_task(view, task).chain(secrets::insertions_of_task(view, task)) {
-        if file.reading() != Reading::Read {
+        // A process may have read a later version and dropped it, while another one has kept an earlier version.
+        if file.reading() != Reading::Read || is_proved_unused(view, file) {
             continue;
         }
         let latest = latest_by_target.entry(&file.target).or_insert(file);
@@ -24,7 +25,7 @@ pub(crate) fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a F
             *latest = file;
         }
     }
-    latest_by_target.into_values().filter(|file| !is_proved_unused(view, file)).collect()
+    latest_by_target.into_values().collect()
 }
 
 /// Whether the file is erased, and it is proved that no program has its value.
