@@ -60,6 +60,9 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
         r#"{"error": {"code": 429}}"#,
         "<html>502</html>",
         "sk_****5Ff2",
+        "your-api-key-here",
+        "<paste the key>",
+        "xxxxxxxx",
     ] {
         rotate(filler, &[]).refused(7, &["would replace a real key"]);
     }

@@ -150,7 +150,7 @@ impl Placeholder {
 }
 
 fn is_filler(value: &[u8]) -> bool {
-    const WORDS: &str = "null undefined none nil false changeme replaceme todo novalue redacted sensitive \
+    const WORDS: &str = "null undefined none nil false example changeme replaceme todo novalue redacted sensitive \
                          sensitivevalue masked notfound objectobject concealedby1password system.security.securestring";
     const RESPONSES: [&str; 5] = ["{error:", "{errors:", "{message:", "html", "!doctypehtml"];
     let letters = || value.iter().filter(|byte| !b"\"'<>[]()*-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
@@ -160,10 +160,12 @@ fn is_filler(value: &[u8]) -> bool {
     let is_name = |name: &[u8]| name.iter().all(|byte| byte.is_ascii_uppercase() || b"_{}".contains(byte));
     let is_expression = value.starts_with(b"${{") || value.starts_with(b"{{");
     let is_variable = is_expression || value.trim_ascii().strip_prefix(b"$").is_some_and(is_name);
+    let is_instruction = letters().take(4).eq(*b"your") || (value.starts_with(b"<") && value.ends_with(b">"));
     WORDS.split(' ').any(|word| letters().eq(word.bytes()))
         || (is_document && RESPONSES.iter().any(|start| letters().take(start.len()).eq(start.bytes())))
         || is_variable
-        || letters().all(|byte| "{}•".as_bytes().contains(&byte))
+        || (letters().all(|byte| byte.is_ascii_lowercase()) && is_instruction)
+        || letters().all(|byte| "{}•x".as_bytes().contains(&byte))
         || value.split(|&byte| byte == b'\n').any(|line| line.starts_with(b"<<<<<<< "))
         || (is_one_word && (value.ends_with(b"...") || ["****", "••••"].iter().any(has)))
 }

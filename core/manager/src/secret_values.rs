@@ -170,7 +170,7 @@ fn is_cut_off(value: &SecretBytes) -> bool {
 }
 
 /// Whether `current` has something that looks like a random key, and `new` does not.
-fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
+pub(crate) fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
     let has_token = |value| ValueKeys::of(value).has_token();
     // An error message may contain an id that looks like a key.
     let is_message = |value: &SecretBytes| {

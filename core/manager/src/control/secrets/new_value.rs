@@ -69,6 +69,10 @@ pub(super) fn plan_checks(
             checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string()));
         }
     }
+    if ValueKeys::of(new_value).is_empty() && secret_values::loses_key(&current, new_value) {
+        let problem = "is only a word, but the current value has a random key; check that it is not an example";
+        checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+    }
     if has_private_key(&current) && !has_private_key(new_value) {
         let problem = "has no private key, but the current value has one; check that no file was missing";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
