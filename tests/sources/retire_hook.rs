@@ -538,10 +538,23 @@ fn a_private_key_in_another_format_is_the_same_key() {
     erase(&converted).refused(7, &["still has every password and key"]);
     demo.feed(&["secret", "rotate", "tls", "-", "--yes"], converted.as_bytes()).ok();
     let _ = demo.line("secret revoke tls@1 --yes");
-    assert!(demo.line("secret exposure tls@1").out.contains("it is also the value of tls@2"));
+    assert!(demo.line("secret exposure tls@1").out.contains("it is also in tls@2"));
     erase(&other).ok();
 
     rotate(&demo, &key).ok();
     rotate(&demo, &converted).ok();
     await_finding(&demo, 2, "the secret key has the same value or key in its v3");
+}
+
+#[test]
+fn a_leak_stays_open_while_another_secret_has_the_password_in_a_url() {
+    let demo = demo();
+    demo.feed(&["secret", "create", "password", "-"], b"Zq8vT2mB").ok();
+    demo.feed(&["secret", "create", "url", "-"], b"postgres://app:Zq8vT2mB@db/shop").ok();
+    let rotation = demo.line("secret rotate password --generate 32 --erase-old --yes");
+    assert!(rotation.err.contains("the secret url also has the value of v1"), "{}", rotation.err);
+    let report = || demo.line("secret exposure password@1").out;
+    assert!(report().contains("it is also in url@1"), "{}", report());
+    demo.line("secret rotate url --generate 32 --erase-old --yes").ok();
+    assert!(!report().contains("url@1"), "{}", report());
 }

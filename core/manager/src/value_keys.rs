@@ -37,6 +37,11 @@ impl ValueKeys {
         self.texts.len()
     }
 
+    /// The length of all keys together.
+    pub(crate) fn size(&self) -> usize {
+        self.texts.iter().map(Vec::len).sum()
+    }
+
     pub(crate) fn is_empty(&self) -> bool {
         self.texts.is_empty()
     }
@@ -106,7 +111,7 @@ fn is_surely_key(key: &[u8]) -> bool {
 fn decode_private_key(value: &[u8]) -> Option<Vec<u8>> {
     let (_, rest) = std::str::from_utf8(value).ok()?.split_once("PRIVATE KEY-----")?;
     let (lines, _) = rest.split_once("-----")?;
-    STANDARD.decode(String::from_iter(lines.replace("\\n", "").split_whitespace())).ok()
+    STANDARD.decode(lines.replace("\\n", "").split_whitespace().collect::<String>()).ok()
 }
 
 /// Returns the value as the `--trim` option would store it: normalized to UTF-8 text where that applies, and without

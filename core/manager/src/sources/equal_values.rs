@@ -6,7 +6,7 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::credential::{Identity, Use};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::SharedValue;
+use wardroom_state::model::secret::{SharedValue, Version};
 use wardroom_view::time;
 
 use crate::context::Context;
@@ -16,13 +16,14 @@ use crate::value_keys::{ValueKeys, trim_value};
 /// How many other versions are listed for one value.
 const OTHERS_MAX: usize = 20;
 
-/// Lists the versions that are stored or in use, and have the value of this version: those of other secrets, and its
-/// successors that have all its keys in another form. Those in use come first.
+/// Lists the versions that are stored or in use, and have the value of this version in another secret, or all its keys
+/// in another form, such as a password in a URL. Those in use come first.
 pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<SharedValue> {
     let Some(value) = value_of(context, id, version) else { return Vec::new() };
     let others = versions_with_value(context, &value).into_iter().filter(|(other, _)| other != id);
-    let others = others.chain(successors_with_keys(context, id, version, &value));
-    let shared = others.map(|(other_secret, other_version)| SharedValue { version, other_secret, other_version });
+    let others: BTreeSet<_> = others.chain(versions_with_keys(context, id, version, &value)).collect();
+    let shared =
+        others.into_iter().map(|(other_secret, other_version)| SharedValue { version, other_secret, other_version });
     context.replica.read(|state| {
         let (used, unused): (Vec<_>, Vec<_>) =
             shared.partition(|shared| as_use(state, shared, context.time.now_ms(state)).is_some());
@@ -33,18 +34,27 @@ pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<Shared
     })
 }
 
-fn successors_with_keys(context: &Context, id: &SecretId, version: u32, value: &SecretBytes) -> Vec<(SecretId, u32)> {
-    let later: Vec<u32> = context.replica.read(|state| {
-        let numbers = state.secrets().get(id).into_iter().flat_map(|secret| secret.versions.keys().copied());
-        numbers.filter(|number| *number > version).collect()
-    });
+/// Only the secret's own later versions, and values that are longer than the keys, are decrypted. That spares the many
+/// values that were generated alike.
+fn versions_with_keys(context: &Context, id: &SecretId, version: u32, value: &SecretBytes) -> Vec<(SecretId, u32)> {
     let (keys, equal) = (ValueKeys::of(value), versions_in(context, id, value));
-    let has_keys = |number: &u32| value_of(context, id, *number).is_some_and(|other| keys.are_all_in(&other));
-    later
-        .into_iter()
-        .filter(|number| !equal.contains(number) && has_keys(number))
-        .map(|number| (id.clone(), number))
-        .collect()
+    if keys.is_empty() {
+        return Vec::new();
+    }
+    let keys_size = keys.size();
+    let is_candidate = |secret: &SecretId, other: &Version| {
+        if secret == id {
+            return other.number > version && !equal.contains(&other.number);
+        }
+        other.size as usize > keys_size || (other.size as usize == keys_size && keys_size != value.len())
+    };
+    let mut found: Vec<(SecretId, u32)> = context.replica.read(|state| {
+        let all =
+            state.secrets().iter().flat_map(|(id, secret)| secret.versions.values().map(move |other| (id, other)));
+        all.filter(|(id, other)| is_candidate(id, other)).map(|(id, other)| (id.clone(), other.number)).collect()
+    });
+    found.retain(|(id, number)| value_of(context, id, *number).is_some_and(|other| keys.are_all_in(&other)));
+    found
 }
 
 /// Lists the versions in use, of any secret, that have a key of this version in another format or beside other fields.

@@ -442,7 +442,7 @@ fn other_secrets_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> O
         })
         .collect();
     let command = format!("wardroom secret exposure {}", others.first()?);
-    let detail = format!("it is also the value of {}", copies::abbreviated_list(&Vec::from_iter(others)));
+    let detail = format!("it is also in {}", copies::abbreviated_list(&Vec::from_iter(others)));
     Some(Step { command, ..Step::pending(Goal::NotShared, detail) })
 }
 
