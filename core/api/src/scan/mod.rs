@@ -133,6 +133,9 @@ pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
         for token in tokens_in(&whole).filter(|token| token.len() < whole.len()) {
             collect_if_secret(token, &mut pieces);
         }
+        for core in tokens_in(&whole).filter_map(random_core) {
+            collect_if_secret(core, &mut pieces);
+        }
     }
     // Clients cannot undo these escapes of forms and shells, because the results are ordinary text too.
     for index in 0..pieces.len() {
@@ -177,6 +180,15 @@ pub fn pieces_in_base64(piece: &Piece) -> Vec<Piece> {
 pub fn tokens_in(piece: &[u8]) -> impl Iterator<Item = &[u8]> {
     let words = piece.split(|byte| b" \t:@,;()#\"'".contains(byte));
     words.filter(|word| std::str::from_utf8(word).is_ok_and(looks_random))
+}
+
+/// The main part of a token that has something attached, as in Redis's `>PASSWORD` or Oracle's `user/PASSWORD`.
+fn random_core(token: &[u8]) -> Option<&[u8]> {
+    // All tokens of one issuer may have the same header and claims.
+    const JSON_IN_BASE64: &[u8] = b"eyJ";
+    let mut runs = token.split(|byte| !byte.is_ascii_alphanumeric());
+    let core = runs.find(|run| 2 * run.len() > token.len() && run.len() < token.len())?;
+    (!core.starts_with(JSON_IN_BASE64) && std::str::from_utf8(core).is_ok_and(looks_random)).then_some(core)
 }
 
 /// Walks a JSON value, and adds the passwords and keys in its strings to `pieces`. `name` is the name of the field that
@@ -560,6 +572,9 @@ mod tests {
         let spellings: Vec<String> = spellings.flatten().collect();
         assert_eq!(spellings, ["Zq8 vT'2mB", "Zq8+vT'2mB", r"Zq8 vT'\''2mB", r#"Zq8 vT'"'"'2mB"#]);
         assert_eq!(*pieces_to_search(b"app:Yq8vT2mBx4Kd77Lm@tcp(db)")[1].whole, b"Yq8vT2mBx4Kd77Lm");
+        for value in ["user app on >Yq8vT2mBx4Kd77Lm ~* +@all", "scott/Yq8vT2mBx4Kd77Lm@db:1521/x"] {
+            assert!(pieces_to_search(value.as_bytes()).iter().any(|piece| *piece.whole == b"Yq8vT2mBx4Kd77Lm"));
+        }
         assert_eq!(*pieces_to_search("Grüße-Zq8vT2".as_bytes())[1].whole, b"Gr\xfc\xdfe-Zq8vT2");
         assert!(pieces_to_search(b"-----BEGIN CERTIFICATE-----\nMIIBszCCAVmgAwIBAgIU\n").is_empty());
     }
