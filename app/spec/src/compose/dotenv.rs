@@ -173,19 +173,29 @@ impl Value {
             is_variable_name(name) && !name.contains(char::is_lowercase) && !value.trim_matches('=').is_empty()
         };
         let is_unbalanced = text.matches('"').count() % 2 == 1 || text.matches('{').count() > text.matches('}').count();
+        // People put a space after the # of a comment.
+        let comment = written.split_once('=').and_then(|(_, value)| value.trim_start().strip_prefix(text));
+        let comment = comment.and_then(|rest| rest.trim().strip_prefix('#')).unwrap_or_default();
+        let may_go_on = !comment.contains(' ') && comment.contains(|character: char| !character.is_alphabetic());
+        // A line was appended to a file without a final newline, as in `A=x9DB_PASSWORD=y`.
+        let has_glued_setting = text.split_once('=').is_some_and(|(before, value)| {
+            let start = before.trim_end_matches(|character: char| character.is_ascii_uppercase() || character == '_');
+            let name = &before[start.len()..];
+            name.len() > 4 && name.contains('_') && !value.trim_matches('=').is_empty() && !start.is_empty()
+        });
         match self.quoting {
             // People write the line breaks of a PEM key as `\n` on purpose, but not those of `"C:\new\tools"`.
             Quoting::DoubleWithControlEscapes if !text.contains("-----BEGIN ") => Some(
                 "has \\n, \\r or \\t in double quotes, which is read as a newline or tab; use single quotes to keep \
                  the backslash",
             ),
-            Quoting::None if is_unbalanced && !written.trim_end().ends_with(text) => {
+            Quoting::None if may_go_on || (is_unbalanced && !written.trim_end().ends_with(text)) => {
                 Some("ends at a # that starts a comment; if the value goes on, put it in single quotes")
             }
             Quoting::None if text.starts_with(['`', '“', '‘', '„']) => {
                 Some("keeps its quotes, because only ' and \" quote")
             }
-            Quoting::None if text.split([' ', '\0']).skip(1).any(is_setting) => {
+            Quoting::None if has_glued_setting || text.split([' ', '\0']).skip(1).any(is_setting) => {
                 Some("includes another variable; give each a line of its own")
             }
             Quoting::None if written.starts_with("export ") && (text.ends_with(';') || text.contains('\\')) => {
@@ -562,7 +572,9 @@ mod tests {
         assert_eq!(variables[1].1.as_deref(), Some("pa$word 1 shell"));
         assert_eq!(variables[2].1.as_deref(), Some("$A"));
         for (text, expected) in [
-            ("J={\"pw\":\"a #b\"}\nK=a #b\"\n", "J ends at a #"),
+            ("J={\"pw\":\"a #b\"}\nK=a #b is a comment\n", "J ends at a #"),
+            ("P=Tr0ub4dor #3xK9z\nK=a #note\n", "P ends at a #"),
+            ("A=Xk29dkSMTP_PASSWORD=hq82\n", "A includes another variable"),
             ("L=`a`\n", "L keeps its quotes"),
             ("M=\"a\nN=b\"\n", "M includes the next"),
             ("export A=a B=b\n", "A includes another variable"),
