@@ -352,8 +352,13 @@ impl SecretReader {
         if name.split('/').any(|part| part.is_empty() || part == "..") {
             return Err(self.error(&name, "is not a valid secret file name"));
         }
-        let bytes = limited_read::read(&self.dir.join(&name), SOURCE_BYTES_MAX)
-            .map_err(|error| self.error(&name, &format!("cannot be read: {error}")))?;
+        let bytes =
+            limited_read::read(&self.dir.join(&name), SOURCE_BYTES_MAX).map_err(|error| match error.kind() {
+                std::io::ErrorKind::NotFound => {
+                    self.error(&name, "cannot be read: it was revoked, or not requested at the start")
+                }
+                _ => self.error(&name, &format!("cannot be read: {error}")),
+            })?;
         if bytes.len() > SOURCE_BYTES_MAX {
             return Err(self.error(&name, "is larger than 1 MiB"));
         }

@@ -90,6 +90,8 @@ pub struct Step {
     pub command: String,
     /// Whether `command` rotates the secret, so that it needs a new value.
     pub is_rotation: bool,
+    /// Whether `command` only records that the operator has done the step.
+    pub is_write_off: bool,
     /// The SQL statement with which an admin can do a failed step by hand. Empty if there is none.
     pub sql: String,
 }
@@ -127,6 +129,7 @@ impl Step {
             services_to_restart: Vec::new(),
             command: String::new(),
             is_rotation: false,
+            is_write_off: false,
             sql: String::new(),
         }
     }
@@ -298,6 +301,7 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
     } else if first.memory.is_some() && !leak.credentials.iter().any(credentials::still_works) {
         step.detail = format!("{}; {action} that, and write it off only if this step stays unknown", step.detail);
         step.command = format!("wardroom secret write-off {}@{}", secret.name, first.version);
+        step.is_write_off = true;
     }
     step
 }

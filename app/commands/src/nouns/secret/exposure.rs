@@ -116,6 +116,9 @@ fn print(exposure: &Exposure, value_advice: Option<&str>, output: &Output) -> Re
     print_steps(exposure, output)?;
     if let Some(step) = exposure.next_step() {
         output.line(&format!("Next: {}", output.advice.add_cluster_options(&step.command)))?;
+        if step.is_write_off {
+            output.line("      but only once you have ended or restarted its readers; wardroom cannot check that")?;
+        }
         if let Some(how) = value_advice.filter(|_| step.is_rotation) {
             output.line(&format!("      {}", sanitize(how)))?;
         }
