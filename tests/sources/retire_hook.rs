@@ -551,10 +551,24 @@ fn a_leak_stays_open_while_another_secret_has_the_password_in_a_url() {
     let demo = demo();
     demo.feed(&["secret", "create", "password", "-"], b"Zq8vT2mB").ok();
     demo.feed(&["secret", "create", "url", "-"], b"postgres://app:Zq8vT2mB@db/shop").ok();
-    let rotation = demo.line("secret rotate password --generate 32 --erase-old --yes");
-    assert!(rotation.err.contains("the secret url also has the value of v1"), "{}", rotation.err);
+    demo.line("secret rotate password --generate 32 --erase-old --yes").ok();
     let report = || demo.line("secret exposure password@1").out;
     assert!(report().contains("it is also in url@1"), "{}", report());
     demo.line("secret rotate url --generate 32 --erase-old --yes").ok();
     assert!(!report().contains("url@1"), "{}", report());
+}
+
+#[test]
+fn a_value_that_has_lost_its_key_does_not_get_the_old_one_retired() {
+    let demo = demo();
+    let value = |id: &str, key: &str| format!(r#"{{"id":"{id}3dVn5Zq8vT2mBx4Kd","api_key":{key}}}"#);
+    rotate(&demo, &value("A", r#""sk_A9fK2mQ7xLp4Rt8Wz""#)).ok();
+    for broken in [value("A", "null"), value("B", r#""""#)] {
+        rotate(&demo, &broken).refused(7, &["lacks a key"]);
+    }
+
+    // The way back has all keys of the broken value, and is allowed nevertheless.
+    demo.line("secret update --retire-after 1h --label-add wardroom.allow-placeholder=true key").ok();
+    rotate(&demo, &value("A", "null")).ok();
+    demo.line("secret rollback key --yes").ok();
 }

@@ -128,11 +128,13 @@ pub(crate) fn replacement_refusal(
         return Some(refusal);
     }
 
-    let has_retire_hook = context.replica.read(|state| state.retire_hooks().contains_key(&secret.id));
     let fingerprint = context.keyring.master_key().fingerprint(&context.config.cluster_id, secret.id.as_str(), new);
     let is_rollback = secret.versions.values().any(|version| version.fingerprint == fingerprint);
-    if has_retire_hook && !is_rollback && loses_key(current, new) {
-        let problem = "does not look like a key, and the retire hook would revoke the one that it replaces";
+    // The way back is never refused. The hook waits if the two values share a key.
+    let has_retire_hook = !is_rollback && context.replica.read(|state| state.retire_hooks().contains_key(&secret.id));
+    if has_retire_hook && loses_key(current, new) {
+        let problem =
+            "lacks a key or does not look like a key, and the retire hook would revoke the one that it replaces";
         return Placeholder::unless_allowed(problem, &secret.name, &secret.labels);
     }
 
@@ -169,16 +171,16 @@ fn is_cut_off(value: &SecretBytes) -> bool {
     is_open_object || count("-----BEGIN ") > count("-----END ")
 }
 
-/// Whether `current` has something that looks like a random key, and `new` does not.
+/// Whether `new` lacks a key that `current` has, as after a script that has failed halfway.
 pub(crate) fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
-    let has_token = |value| ValueKeys::of(value).has_token();
+    let (old_keys, new_keys) = (ValueKeys::of(current), ValueKeys::of(new));
     // An error message may contain an id that looks like a key.
     let is_message = |value: &SecretBytes| {
         let words = value.expose().split(|&byte| byte == b' ');
         matches!(trim_value(value).expose().first(), Some(b'{' | b'<'))
             || words.filter(|word| !word.is_empty() && word.iter().all(u8::is_ascii_alphabetic)).count() >= 2
     };
-    has_token(current) && (!has_token(new) || (is_message(new) && !is_message(current)))
+    new_keys.are_fewer_than(&old_keys) || (old_keys.has_token() && is_message(new) && !is_message(current))
 }
 
 /// Whether a value is only whitespace, such as the line ending that a hook still prints after its command has failed.
@@ -200,6 +202,12 @@ pub(crate) fn new_value_warnings(
     let mut texts: Vec<String> =
         problems.iter().map(|problem| ValueCheck::Problem(&problem.to_string()).to_string()).collect();
 
+    if let Some(expiry) = secret.current.and_then(|current| state.value_expiry(&secret.id, current))
+        && let Some(certificate) = ForeignCertificate::from_value(value.expose()).filter(|found| !found.is_bundle)
+        && let Some(name) = expiry.names.iter().find(|name| !certificate.names.contains(name))
+    {
+        texts.push(ValueCheck::Problem(&format!("does not name {name}, as the current certificate does")).to_string());
+    }
     if let Some(current) = secret.current
         && state.value_expiry(&secret.id, current).is_some()
         && !has_expiry_date

@@ -61,6 +61,12 @@ pub(super) fn plan_checks(
     if erase_old || context.replica.read(|state| state.retire_hooks().contains_key(id)) {
         let old_keys = ValueKeys::of(&current);
         let (kept, all) = (old_keys.count_unchanged_in(new_value), old_keys.len());
+        if let (Some(old), Some(new)) = (old_keys.token_length(), ValueKeys::of(new_value).token_length())
+            && new < old
+        {
+            let problem = "has a shorter key than the one that will be gone; check that it is complete";
+            checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+        }
         if (1..all).contains(&kept) {
             let problem = format!(
                 "keeps {kept} of the {all} passwords and keys of the old one; replace those too if they have leaked; \
@@ -69,12 +75,11 @@ pub(super) fn plan_checks(
             checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string()));
         }
     }
-    if ValueKeys::of(new_value).is_empty() && secret_values::loses_key(&current, new_value) {
-        let problem = "is only a word, but the current value has a random key; check that it is not an example";
-        checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
-    }
     if has_private_key(&current) && !has_private_key(new_value) {
         let problem = "has no private key, but the current value has one; check that no file was missing";
+        checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+    } else if secret_values::loses_key(&current, new_value) {
+        let problem = "seems to lack a key that the current value has; check that it is no example or error message";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
     }
     if has_private_key(&current) && !has_passphrase(&current) && has_passphrase(new_value) {
