@@ -535,6 +535,10 @@ fn a_private_key_in_another_format_is_the_same_key() {
     let erase = |value: &str| demo.feed(&["secret", "rotate", "tls", "-", "--erase-old", "--yes"], value.as_bytes());
 
     demo.feed(&["secret", "create", "tls", "-"], key.as_bytes()).ok();
+    for (file, is_found) in [("converted", true), ("other", false)] {
+        let scan = demo.line(&format!("scan {}", demo.dir.join(file).display()));
+        assert_eq!(scan.out.contains("tls"), is_found, "{}", scan.out);
+    }
     erase(&converted).refused(7, &["still has every password and key"]);
     demo.feed(&["secret", "rotate", "tls", "-", "--yes"], converted.as_bytes()).ok();
     let _ = demo.line("secret revoke tls@1 --yes");

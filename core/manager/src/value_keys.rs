@@ -2,17 +2,15 @@
 
 use std::collections::BTreeSet;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD;
 use memchr::memmem;
-use wardroom_api::scan::{extract_pieces, for_each_decoding, pieces_in_base64, tokens_in};
+use wardroom_api::scan::{decode_private_key, extract_pieces, for_each_decoding, pieces_in_base64, tokens_in};
 use wardroom_keys::{SecretBytes, normalize_to_utf8};
 
 /// The passwords and keys in a value.
 pub(crate) struct ValueKeys {
     texts: BTreeSet<Vec<u8>>,
     /// The decoded private key in a PEM file, or nothing.
-    private_key: Vec<u8>,
+    private_key: SecretBytes,
 }
 
 impl ValueKeys {
@@ -30,7 +28,12 @@ impl ValueKeys {
             }
             texts.extend(tokens.map(<[u8]>::to_vec));
         }
-        Self { texts, private_key: decode_private_key(value.expose()).unwrap_or_default() }
+        Self {
+            texts,
+            private_key: decode_private_key(value.expose())
+                .map(|der| SecretBytes::new(der.to_vec()))
+                .unwrap_or_default(),
+        }
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -108,8 +111,8 @@ impl ValueKeys {
         const NUMBER_BYTES_MIN: usize = 32;
         const DISTINCT_BYTES_MIN: usize = 24;
 
-        let others: BTreeSet<&[u8]> = other.private_key.windows(NUMBER_BYTES_MIN).collect();
-        let mut common = self.private_key.windows(NUMBER_BYTES_MIN).filter(|part| others.contains(part));
+        let others: BTreeSet<&[u8]> = other.private_key.expose().windows(NUMBER_BYTES_MIN).collect();
+        let mut common = self.private_key.expose().windows(NUMBER_BYTES_MIN).filter(|part| others.contains(part));
         common.any(|part| !part.is_ascii() && BTreeSet::from_iter(part).len() >= DISTINCT_BYTES_MIN)
     }
 }
@@ -118,13 +121,6 @@ impl ValueKeys {
 fn is_surely_key(key: &[u8]) -> bool {
     let is_uuid = key.split(|&byte| byte == b'-').map(<[u8]>::len).eq([8, 4, 4, 4, 12]);
     tokens_in(key).next().is_some() && !is_uuid
-}
-
-/// Decodes the first private key in a PEM file, which may be a string in JSON.
-fn decode_private_key(value: &[u8]) -> Option<Vec<u8>> {
-    let (_, rest) = std::str::from_utf8(value).ok()?.split_once("PRIVATE KEY-----")?;
-    let (lines, _) = rest.split_once("-----")?;
-    STANDARD.decode(lines.replace("\\n", "").split_whitespace().collect::<String>()).ok()
 }
 
 /// Returns the value as the `--trim` option would store it: normalized to UTF-8 text where that applies, and without

@@ -8,6 +8,7 @@
 mod digits;
 mod encodings;
 mod escapes;
+mod private_key;
 
 use std::ops::Range;
 
@@ -18,6 +19,7 @@ use serde_json::Value;
 use zeroize::Zeroizing;
 
 pub use encodings::for_each_decoding;
+pub use private_key::decode_private_key;
 
 /// The number of consecutive bytes of a password that are hashed, so that clients can search for it without knowing it.
 pub const WINDOW: usize = 8;
@@ -122,7 +124,8 @@ pub fn extract_pieces(value: &[u8]) -> Vec<Piece> {
 /// value itself is the piece, unless it is a certificate or a public key.
 pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
     let mut pieces = extract_pieces(value);
-    if pieces.is_empty() && !String::from_utf8_lossy(value).contains("-----BEGIN ") {
+    let is_pem = memchr::memmem::find(value, b"-----BEGIN ").is_some();
+    if pieces.is_empty() && !is_pem {
         collect_if_secret(value, &mut pieces);
     }
     for index in 0..pieces.len() {
@@ -133,7 +136,8 @@ pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
         for token in tokens_in(&whole).filter(|token| token.len() < whole.len()) {
             collect_if_secret(token, &mut pieces);
         }
-        for core in tokens_in(&whole).filter_map(random_core) {
+        // Parts of a private key's lines are also in its certificate.
+        for core in tokens_in(&whole).filter_map(random_core).filter(|_| !is_pem) {
             collect_if_secret(core, &mut pieces);
         }
     }
@@ -155,6 +159,9 @@ pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
         for spelling in &spellings[1..] {
             collect_if_secret(spelling, &mut pieces);
         }
+    }
+    if let Some(der) = decode_private_key(value) {
+        collect_if_secret(private_key::secret_number(&der).unwrap_or_default(), &mut pieces);
     }
     pieces
 }
