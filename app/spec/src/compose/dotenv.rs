@@ -201,7 +201,7 @@ impl Value {
             Quoting::None if written.starts_with("export ") && (text.ends_with(';') || text.contains('\\')) => {
                 Some("keeps its ; or backslash, although a shell would remove it")
             }
-            _ if text.contains(['\x1b', '\u{200b}', '\u{feff}']) => Some("has an invisible character"),
+            _ if text.contains(['\x1a', '\x1b', '\u{200b}', '\u{feff}']) => Some("has an invisible character"),
             _ if text.lines().skip(1).any(is_setting) => Some("includes the next variable's line; check its quotes"),
             _ => None,
         }

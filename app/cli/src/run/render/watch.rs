@@ -1,6 +1,7 @@
 //! `render --watch`: rewrites the files whenever a secret changes, and reports whether each change has succeeded.
 
 use std::cell::Cell;
+use std::collections::BTreeSet;
 use std::io::Write;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
@@ -31,7 +32,7 @@ pub(super) async fn keep_up_to_date(
     let mut pipe_to_parent = ReloadResultWriter::from_environment();
     let mut backoff = BACKOFF;
     let outputs: Vec<PathBuf> = jobs.iter().map(|job| job.rendered_file().file).collect();
-    let mut files = OutputFiles { jobs, access, secrets_dir, used_secrets: vec![Vec::new(); jobs.len()] };
+    let mut files = OutputFiles { jobs, access, secrets_dir, used_secrets: vec![BTreeSet::new(); jobs.len()] };
     loop {
         let mut failures = files.update();
 
@@ -80,7 +81,7 @@ struct OutputFiles<'a> {
     access: &'a Access,
     secrets_dir: &'a Path,
     /// For each template in `jobs`, the paths of the secret files whose values its output file may contain.
-    used_secrets: Vec<Vec<PathBuf>>,
+    used_secrets: Vec<BTreeSet<PathBuf>>,
 }
 
 impl<'a> OutputFiles<'a> {
@@ -89,7 +90,11 @@ impl<'a> OutputFiles<'a> {
         for (job, used_secrets) in self.jobs.iter().zip(&mut self.used_secrets) {
             remove_if_revoked(job, used_secrets, self.secrets_dir);
             // Remember which of the template's secrets exist now, so that the next update notices if one disappears.
-            *used_secrets = job.secret_paths(self.secrets_dir);
+            // The file keeps those of an earlier template for as long as this one cannot be expanded.
+            if expand_template_file(&job.template, self.secrets_dir).is_ok() {
+                used_secrets.clear();
+            }
+            used_secrets.extend(job.secret_paths(self.secrets_dir));
             used_secrets.retain(|secret| secret.exists());
         }
         write_changed_files(self.jobs, self.access, self.secrets_dir)
@@ -113,7 +118,7 @@ fn to_reload_result(failures: &[Failure<'_>], secrets_dir: &Path) -> ReloadResul
 
 /// Removes a template's output file if one of the secrets in it is gone, and the template cannot be expanded without
 /// it.
-fn remove_if_revoked(job: &Job, used_secrets: &[PathBuf], secrets_dir: &Path) {
+fn remove_if_revoked(job: &Job, used_secrets: &BTreeSet<PathBuf>, secrets_dir: &Path) {
     if used_secrets.iter().all(|secret| secret.exists()) || expand_template_file(&job.template, secrets_dir).is_ok() {
         return;
     }
