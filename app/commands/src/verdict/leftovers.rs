@@ -128,6 +128,9 @@ pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, se
         let has_other_value = inputs.view.secrets.get(secret_id).is_some_and(|secret| secret.current != 0);
         let action = remains::action_for_host_programs(has_other_value);
         verdict.note(NoteLevel::Warning, format!("{action} the programs that may still have the value: {programs}"));
+        if has_other_value && others.iter().any(|file| copies::reads::has_ignored_signal(inputs.view, file)) {
+            verdict.note(NoteLevel::Note, copies::reads::CHECK_BEFORE_RESTART);
+        }
     }
     if let Some(secret) = inputs.view.secrets.get(secret_id) {
         warn_about_accounts(verdict, secret, version);

@@ -164,8 +164,8 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     if let Some(file) = files.find(|file| copies::reads::has_ignored_signal(view, file)) {
         let service = wardroom_api::service_of(&file.task_name);
         let text = format!(
-            "{service} was signalled, but still uses v{}; if `wardroom service logs {service}` shows that it rejects \
-             the new value, run `wardroom secret rollback {}` before it restarts",
+            "a program of {service} still uses v{}; if its logs show that it rejects the new value, \
+             run `wardroom secret rollback {}` before it restarts",
             file.version,
             display_name(&rotation.secret_name)
         );

@@ -7,7 +7,7 @@ use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{
     Executor, FileRecord, FileRecordState, MemoryCopy, OnChange, Reading, Secret, ServiceSpec, Task,
 };
-use wardroom_api::{ClusterView, service_of};
+use wardroom_api::{ClusterView, TaskActivity, service_of};
 
 use crate::secrets;
 
@@ -52,11 +52,12 @@ pub fn is_signalled(view: &ClusterView, spec: &ServiceSpec, secret_id: &str) -> 
     signals.any(|grant| is_in_template || grant.secret_id == secret_id)
 }
 
-/// Whether the program that has read this file was signalled to read another version, and has not done so.
+/// Whether the program that has read this file was signalled or reloaded to read another version, and has not done so.
 pub fn has_ignored_signal(view: &ClusterView, file: &FileRecord) -> bool {
     let Some(task) = view.tasks.get(&file.task_id) else { return false };
     let spec = view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
-    spec.is_some_and(|spec| is_signalled(view, spec, &file.secret_id))
+    let has_reloaded = TaskActivity::parse(&task.message) == Some(TaskActivity::Reloaded);
+    (has_reloaded || spec.is_some_and(|spec| is_signalled(view, spec, &file.secret_id)))
         && task.files.iter().any(|own| own.secret_id == file.secret_id && own.version != file.version)
         && values_in_use(view, task).contains(&file)
 }
