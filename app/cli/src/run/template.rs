@@ -354,9 +354,10 @@ impl SecretReader {
         }
         let bytes =
             limited_read::read(&self.dir.join(&name), SOURCE_BYTES_MAX).map_err(|error| match error.kind() {
-                std::io::ErrorKind::NotFound => {
-                    self.error(&name, "cannot be read: it was revoked, or not requested at the start")
-                }
+                std::io::ErrorKind::NotFound => self.error(
+                    &name,
+                    "cannot be read: it was revoked, or is new in the template and needs a restart of render",
+                ),
                 _ => self.error(&name, &format!("cannot be read: {error}")),
             })?;
         if bytes.len() > SOURCE_BYTES_MAX {

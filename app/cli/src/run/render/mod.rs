@@ -269,7 +269,11 @@ fn write_changed_files<'a>(jobs: &'a [Job], access: &Access, secrets_dir: &Path)
 
 /// Reads a template, and expands it with the secret files in `secrets_dir`.
 fn expand_template_file(template: &Path, secrets_dir: &Path) -> Result<Zeroizing<Vec<u8>>, Report> {
-    expand(&read_template(template)?, secrets_dir).map_err(|error| {
+    let source = read_template(template)?;
+    if source.is_empty() {
+        return Err(unreadable_template(template, "it is empty").hint("check that it was saved"));
+    }
+    expand(&source, secrets_dir).map_err(|error| {
         let report = Report::failure(format!("cannot expand {}: {error}", template.display()));
         if error.is_syntax() {
             report.hint("correct the template at that line and column; a value is written as {{ secret \"NAME\" }}")
@@ -287,11 +291,6 @@ fn write_if_changed(job: &Job, access: &Access, secrets_dir: &Path) -> Result<()
     let contents = expand_template_file(&job.template, secrets_dir)?;
     if is_up_to_date(&job.file, &contents, access) {
         return Ok(());
-    }
-
-    // An editor may have failed to save the template.
-    if job.file.exists() && contents.is_empty() && read_template(&job.template)?.is_empty() {
-        return Err(unreadable_template(&job.template, "it is empty").hint("restore it, or remove its output file"));
     }
 
     warn_of_lost_access(&job.file, access);
