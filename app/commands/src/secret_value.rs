@@ -80,9 +80,12 @@ fn is_binary(bytes: &[u8]) -> bool {
         && bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace())
 }
 
-/// Returns a note if the value looks like a placeholder instead of a real secret. The managers decide whether such a
+/// Returns a note if the value looks like a placeholder or a bad paste. The managers decide whether such a
 /// value may replace an existing one.
 pub fn placeholder_note(value: &[u8]) -> Option<String> {
+    if std::str::from_utf8(value).is_ok_and(|text| text.contains(['\x1b', '\u{200b}'])) {
+        return Some("the value has an invisible character or a colour code, which is kept".to_owned());
+    }
     Placeholder::detect(value).map(|placeholder| format!("the value {placeholder}"))
 }
 

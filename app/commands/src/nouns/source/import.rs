@@ -42,6 +42,8 @@ const VALUES_MAX: usize = 1_000;
 struct FoundValues {
     /// Maps the name of each secret to the `SOURCE:PATH[#FIELD]` of its value.
     secrets: BTreeMap<String, String>,
+    /// The keys of `secrets`, by their lower-case spelling.
+    spellings: BTreeMap<String, String>,
     /// The entries of the external store that could not be read, each with the reason.
     unreadable: Vec<(String, String)>,
     /// The errors for the entries in `unreadable`. The command first imports all other entries, and then fails with
@@ -55,6 +57,8 @@ impl FoundValues {
     /// Two values can end up with the same name. If an existing secret is already synced from one of them (it is in
     /// `synced_paths`), the name goes to the other value. If neither is synced, this fails.
     fn add_secret(&mut self, name: String, from: &str, synced_paths: &BTreeSet<String>) -> Result<(), Report> {
+        // Names are unique regardless of their case.
+        let name = self.spellings.entry(name.to_lowercase()).or_insert(name).clone();
         let Some(earlier) = self.secrets.insert(name.clone(), from.to_owned()) else { return Ok(()) };
         if synced_paths.contains(&earlier) {
             return Ok(());
