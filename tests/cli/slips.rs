@@ -74,7 +74,7 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
     rotate(&two_keys("Pk38dVn5"), &["--erase-old"]).refused(0, &["keeps 1 of the 2 passwords and keys"]);
     rotate(&value("us"), &[]).ok();
     demo.line("secret update --retire-hook revoke mail").ok();
-    rotate(&value("eu"), &[]).refused(7, &["which the retire hook would revoke"]);
+    rotate(&value("ap"), &[]).refused(7, &["which the retire hook would revoke"]);
     demo.line("secret update --retire-off mail").ok();
     demo.line("secret create mail --generate 9").refused(7, &["secret rotate mail -`"]);
 

@@ -576,3 +576,13 @@ fn a_value_that_has_lost_its_key_does_not_get_the_old_one_retired() {
     rotate(&demo, &value("A", "null")).ok();
     demo.line("secret rollback key --yes").ok();
 }
+
+#[test]
+fn a_schedule_does_not_replace_a_private_key_with_something_else() {
+    let demo = demo();
+    let key = b"-----BEGIN PRIVATE KEY-----\nMIGHAgEAMBMGByqGSM49\n-----END PRIVATE KEY-----\n";
+    demo.feed(&["secret", "create", "tls", "-"], key).ok();
+    demo.line("secret update --max-age 1s --rotate-generate 32 tls").ok();
+    until("the refusal", || demo.line("status --all").out.contains("has no private key").then_some(()));
+    assert_eq!(demo.line("secret inspect tls").json()[0]["Versions"].as_array().unwrap().len(), 1);
+}

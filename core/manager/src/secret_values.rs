@@ -155,6 +155,32 @@ pub(crate) fn replacement_refusal(
         .then(|| format!("{problem}, so they would not be gone; replace them, or omit --erase-old"))
 }
 
+/// Like [`replacement_refusal`], for a rotation whose warnings nobody reads: a working certificate is replaced only by
+/// one that works too.
+pub(crate) fn unattended_refusal(
+    context: &Context,
+    secret: &Secret,
+    (current, new): (&SecretBytes, &SecretBytes),
+) -> Option<String> {
+    if let Some(refusal) = replacement_refusal(context, secret, (current, new), OldValue::Kept) {
+        return Some(refusal);
+    }
+    let now_ms = context.replica.read(|state| context.time.now_ms(state));
+    let problem_of = |value: &SecretBytes| match ForeignCertificate::from_value(value.expose()) {
+        Some(_) => ForeignCertificate::problems(value.expose(), now_ms).first().map(ToString::to_string),
+        None => Some("has no certificate, but the current value has one".to_owned()),
+    };
+    let mut problem = problem_of(new).filter(|_| problem_of(current).is_none());
+    if has_private_key(current) && !has_private_key(new) {
+        problem = Some("has no private key, but the current value has one".to_owned());
+    }
+    Placeholder::unless_allowed(&problem?, &secret.name, &secret.labels)
+}
+
+pub(crate) fn has_private_key(value: &SecretBytes) -> bool {
+    memchr::memmem::find(value.expose(), b"PRIVATE KEY-----").is_some()
+}
+
 /// Why no program can use the value's certificate. A server that is only signalled would fail at its next start.
 fn certificate_defect(value: &SecretBytes) -> Option<CertificateProblem> {
     // These problems do not depend on the time.
@@ -180,7 +206,15 @@ pub(crate) fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
         matches!(trim_value(value).expose().first(), Some(b'{' | b'<'))
             || words.filter(|word| !word.is_empty() && word.iter().all(u8::is_ascii_alphabetic)).count() >= 2
     };
-    new_keys.are_fewer_than(&old_keys) || (old_keys.has_token() && is_message(new) && !is_message(current))
+    let empty_fields = |value: &SecretBytes| -> usize {
+        let text = [value.expose(), b"\n"].concat();
+        let signs = ["\"\"", "''", "null", "=\n", "=\r", ":@"];
+        signs.iter().map(|sign| memchr::memmem::find_iter(&text, sign).count()).sum()
+    };
+    // The lines of a private key may end with `=`, and their number depends on its type.
+    let has_emptied_field =
+        new_keys.len() < old_keys.len() && empty_fields(new) > empty_fields(current) && !has_private_key(new);
+    has_emptied_field || (old_keys.has_token() && (!new_keys.has_token() || (is_message(new) && !is_message(current))))
 }
 
 /// Whether a value is only whitespace, such as the line ending that a hook still prints after its command has failed.

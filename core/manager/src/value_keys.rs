@@ -54,14 +54,6 @@ impl ValueKeys {
         self.texts.iter().any(|key| tokens_in(key).next().is_some())
     }
 
-    /// Whether a key of `old` has no counterpart here. The lines of a private key are one key.
-    pub(crate) fn are_fewer_than(&self, old: &Self) -> bool {
-        if !old.private_key.is_empty() {
-            return !self.has_token();
-        }
-        (old.has_token() && !self.has_token()) || (old.len() > 1 && self.len() < old.len())
-    }
-
     /// The length of the only key, if that looks random.
     pub(crate) fn token_length(&self) -> Option<usize> {
         self.texts.first().filter(|_| self.len() == 1 && self.has_token()).map(Vec::len)

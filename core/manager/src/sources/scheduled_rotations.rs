@@ -375,12 +375,7 @@ async fn new_value(context: &Context, secret: &Secret) -> Result<Option<SourceRe
     secret_values::check_template(secret.template, &reply.value).map_err(NewValueError::Template)?;
     // A mere placeholder for a secret must not replace a real value.
     if let Ok(Some(current_value)) = super::current_value(context, &secret.id)
-        && let Some(refusal) = secret_values::replacement_refusal(
-            context,
-            secret,
-            (&current_value, &reply.value),
-            secret_values::OldValue::Kept,
-        )
+        && let Some(refusal) = secret_values::unattended_refusal(context, secret, (&current_value, &reply.value))
     {
         return Err(NewValueError::Refused { refusal });
     }

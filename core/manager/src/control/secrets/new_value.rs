@@ -13,7 +13,7 @@ use wardroom_state::refusal::Refusal;
 
 use crate::context::Context;
 use crate::control::plan::new_check;
-use crate::secret_values;
+use crate::secret_values::{self, has_private_key};
 use crate::sources;
 use crate::sources::identities::{fingerprint_variants, key_fingerprint};
 use crate::value_keys::ValueKeys;
@@ -127,10 +127,6 @@ fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> 
         }
     }
     Ok(may_be_revoked)
-}
-
-fn has_private_key(value: &SecretBytes) -> bool {
-    memchr::memmem::find(value.expose(), b"PRIVATE KEY-----").is_some()
 }
 
 /// Whether the value is an encrypted key by itself. Beside a certificate, that is one of the certificate's problems.
