@@ -82,6 +82,9 @@ impl WrappedBase64Detector {
 /// the whole line if it has no `=`. `is_continuation` is true if this line itself continues the previous line's value,
 /// which has then been reported as an error.
 fn classify_line_end(last_part: &str, is_continuation: bool) -> LineEnd {
+    // The base64 may follow a prefix such as `base64:` or `whsec_`.
+    let mut after_prefixes = last_part.match_indices([':', '_']).map(|(index, _)| &last_part[index + 1..]);
+    let last_part = after_prefixes.find(|rest| WRAP_WIDTHS.contains(&rest.len())).unwrap_or(last_part);
     if last_part.len() < BASE64_LENGTH_MIN || !is_base64(last_part) {
         return LineEnd::Other;
     }
@@ -171,6 +174,16 @@ mod tests {
                 assert_eq!(lines.len(), usize::from(!refused.is_empty()), "{text}: {lines:?}");
                 assert!(lines.concat().starts_with(refused) && !lines.concat().contains("MDAw"), "{text}: {lines:?}");
             }
+        }
+    }
+
+    #[test]
+    fn a_wrapped_value_may_have_a_prefix() {
+        for prefix in ["base64:", "whsec_"] {
+            let mut problems = Problems::default();
+            let text = format!("KEY={prefix}{}\norQNm3cGVA0=\n", "MDAw".repeat(16));
+            dotenv::parse("f", text.as_bytes(), DollarMode::Literal, &mut problems);
+            assert!(problems.all_error_lines().concat().starts_with("f:2:1: this line looks like"), "{prefix}");
         }
     }
 
