@@ -266,7 +266,7 @@ fn a_placeholder_replaces_a_value_only_once_it_is_allowed() {
         let refused = route(value);
         assert!(refused.code == 7 && refused.err.contains(cause) && !refused.err.contains(value), "{}", refused.err);
         assert_eq!(rotated(), done);
-        let (_, command) = refused.err.split_once("first run `wardroom ").expect(&refused.err);
+        let (_, command) = refused.err.split_once("is right, run `wardroom ").expect(&refused.err);
         demo.line(command.split('`').next().unwrap()).ok();
         route(value).refused(0, &[cause]);
         assert_eq!(rotated(), done + 1);

@@ -156,7 +156,7 @@ pub(crate) fn replacement_refusal(
 }
 
 /// Like [`replacement_refusal`], for a rotation whose warnings nobody reads: a working certificate is replaced only by
-/// one that works too.
+/// one that works too, and a key not by a message.
 pub(crate) fn unattended_refusal(
     context: &Context,
     secret: &Secret,
@@ -174,7 +174,18 @@ pub(crate) fn unattended_refusal(
     if has_private_key(current) && !has_private_key(new) {
         problem = Some("has no private key, but the current value has one".to_owned());
     }
+    if loses_key(current, new) && is_only_words(new) {
+        problem = Some("looks like an error message, and would replace a real key".to_owned());
+    }
     Placeholder::unless_allowed(&problem?, &secret.name, &secret.labels)
+}
+
+/// Whether the value starts with a word, and has no key, such as `Error: 403 Forbidden`.
+fn is_only_words(value: &SecretBytes) -> bool {
+    let text = trim_value(value);
+    let mut words = text.expose().split(|byte| b" :.\n".contains(byte));
+    let is_word = |word: &[u8]| word.len() > 1 && word.iter().all(u8::is_ascii_alphabetic);
+    words.next().is_some_and(is_word) && !ValueKeys::of(value).has_token() && !text.expose().contains(&b'@')
 }
 
 pub(crate) fn has_private_key(value: &SecretBytes) -> bool {
