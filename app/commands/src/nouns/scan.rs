@@ -314,7 +314,10 @@ fn verdict(leaks: &BTreeSet<Leak>, coverage: &PassageSearch) -> Result<String, R
 
     let size = wardroom_view::format::size(coverage.bytes_searched);
     match coverage.failures.as_slice() {
-        [] => Ok(format!("no secret value found in {size}: {}", coverage.target_labels.join(", "))),
+        [] => {
+            let targets = coverage.target_labels.join(", ");
+            Ok(format!("no secret value found in {size}: {targets}; revoked and erased values cannot be found"))
+        }
         [missed] if coverage.has_missing_target => Err(Report::failure(format!("cannot search {missed}"))
             .hint("check the name; to search a remote repository, clone it first")),
         [missed] => Err(Report::failure(format!("cannot search {missed}"))
@@ -344,7 +347,7 @@ mod tests {
             };
             super::verdict(&BTreeSet::new(), &seen).map_err(|report| report.message)
         };
-        assert_eq!(verdict(&[]).unwrap(), "no secret value found in 1 byte: folder x");
+        assert!(verdict(&[]).unwrap().starts_with("no secret value found in 1 byte: folder x; revoked and erased"));
         assert_eq!(
             verdict(&["a.zip: zip files are not searched"]).unwrap_err(),
             "cannot search a.zip: zip files are not searched"
