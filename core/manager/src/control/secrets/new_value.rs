@@ -18,6 +18,7 @@ use crate::sources;
 use crate::sources::identities::{fingerprint_variants, key_fingerprint};
 use crate::value_keys::ValueKeys;
 use crate::wire::legacy;
+use crate::wire::value_origin::ValueOrigin;
 
 /// Returns the warnings and blocking checks for rotating a secret to `new_value`.
 ///
@@ -27,6 +28,7 @@ pub(super) fn plan_checks(
     context: &Context,
     id: &SecretId,
     new_value: &SecretBytes,
+    origin: ValueOrigin,
     erase_old: bool,
 ) -> Vec<PlanCheck> {
     let mut checks = Vec::new();
@@ -63,6 +65,7 @@ pub(super) fn plan_checks(
         let (kept, all) = (old_keys.count_unchanged_in(new_value), old_keys.len());
         if let (Some(old), Some(new)) = (old_keys.token_length(), ValueKeys::of(new_value).token_length())
             && new < old
+            && origin != ValueOrigin::Generated
         {
             let problem = "has a shorter key than the one that will be gone; check that it is complete";
             checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
@@ -78,7 +81,7 @@ pub(super) fn plan_checks(
     if has_private_key(&current) && !has_private_key(new_value) {
         let problem = "has no private key, but the current value has one; check that no file was missing";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
-    } else if secret_values::loses_key(&current, new_value) {
+    } else if origin != ValueOrigin::Generated && secret_values::loses_key(&current, new_value) {
         let problem = "seems to lack a key that the current value has; check that it is no example or error message";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
     }

@@ -193,14 +193,10 @@ fn plan_rotation(
     value: Option<&RotationValue>,
     source_warnings: Vec<String>,
 ) -> Result<Plan, Failure> {
-    let mut value_checks = match value {
-        Some(value) => new_value::plan_checks(call, id, &value.bytes, request.erase_old),
+    let value_checks = match value {
+        Some(value) => new_value::plan_checks(call, id, &value.bytes, value.origin, request.erase_old),
         None => Vec::new(),
     };
-    // The warnings are about slips in a value that somebody has supplied.
-    if value.is_some_and(|value| value.origin == ValueOrigin::Generated) {
-        value_checks.retain(|check| check.level() == v1::CheckLevel::Blocked);
-    }
     // With the fingerprint, the plan warns if the value was used before. A rollback needs no such warning.
     let fingerprint = match value {
         Some(value) if value.earlier_version.is_none() => Some(fingerprint_as_used_before(call, id, value)),
