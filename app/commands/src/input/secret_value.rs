@@ -147,6 +147,9 @@ fn addition_notes(value: &[u8], trim: bool) -> Vec<String> {
     }
     for addition in additions(value) {
         match addition {
+            Addition::Newline if trim && (value.ends_with(b"\n\n") || value.ends_with(b"\n\r\n")) => {
+                notes.push("the value ends with an empty line, and --trim removes only one newline".to_owned());
+            }
             Addition::Newline if trim => {}
             Addition::Newline => notes.push(format!("{addition} {stored_as_is}; use --trim to strip it")),
             Addition::ByteOrderMark | Addition::Utf16 if trim && normalize_to_utf8(value).is_some() => {

@@ -295,8 +295,13 @@ impl<'t> Expander<'t, '_> {
         if let Some(value) = (self.lookup)(name) {
             return value;
         }
-        let warning =
-            format!("the variable {name} is not set and is treated as empty; export it, or write ${{{name}:-default}}");
+        // A name in mixed case is more likely the rest of a password, so it is not shown.
+        let warning = if name.contains(char::is_lowercase) && name.contains(char::is_uppercase) {
+            "the text after a $ is taken for a variable that is not set, and is dropped; to keep it, write $$"
+                .to_owned()
+        } else {
+            format!("the variable {name} is not set and is treated as empty; export it, or write ${{{name}:-default}}")
+        };
         self.problems.warn(self.location, warning);
         String::new()
     }
