@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use memchr::memmem;
-use wardroom_api::scan::{decode_private_key, extract_pieces, for_each_decoding, pieces_in_base64, tokens_in};
+use wardroom_api::scan::{decode_private_key, extract_pieces, for_each_decoding, inner_pieces, tokens_in};
 use wardroom_keys::{SecretBytes, normalize_to_utf8};
 
 /// The passwords and keys in a value.
@@ -17,7 +17,7 @@ impl ValueKeys {
     pub(crate) fn of(value: &SecretBytes) -> Self {
         let value = trim_value(value);
         let decoded = extract_pieces(value.expose()).into_iter().flat_map(|piece| {
-            let inside = pieces_in_base64(&piece);
+            let inside = inner_pieces(&piece);
             if inside.is_empty() { vec![piece] } else { inside }
         });
         let mut texts = BTreeSet::new();
@@ -141,6 +141,7 @@ mod tests {
         for pasted in [format!("{key}\u{200b}"), format!("“{key}”"), format!("{key}%"), format!("{key}\\n")] {
             assert!(are_all_in(key, &pasted) && are_all_in(&pasted, key), "{pasted}");
         }
+        assert!(are_all_in("deploy:Blue-Tiger-2041", "[smtp.test]:587 me@a.test:Blue-Tiger-2041"));
         assert!(!are_all_in(key, "sk_B3dVn5Zq8vT2mBx4Kd") && !are_all_in("Summer2024", "Summer2024!"));
     }
 }

@@ -129,7 +129,7 @@ pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
         collect_if_secret(value, &mut pieces);
     }
     for index in 0..pieces.len() {
-        pieces.extend(pieces_in_base64(&pieces[index]));
+        pieces.extend(inner_pieces(&pieces[index]));
     }
     for index in 0..pieces.len() {
         let whole = Zeroizing::new(pieces[index].whole.to_vec());
@@ -166,21 +166,25 @@ pub fn pieces_to_search(value: &[u8]) -> Vec<Piece> {
     pieces
 }
 
-/// The pieces of the text that a piece has in base64, as in Docker's `auth`, `Basic …` or a Kubernetes secret. Random
-/// bytes in base64 have none.
-pub fn pieces_in_base64(piece: &Piece) -> Vec<Piece> {
+/// The pieces that a piece wraps: the password of `user:PASSWORD`, and those in base64, as in Docker's `auth`,
+/// `Basic …` or a Kubernetes secret. Random bytes in base64 have none.
+pub fn inner_pieces(piece: &Piece) -> Vec<Piece> {
     let last_word = piece.whole.rsplit(|byte| *byte == b' ').next().unwrap_or_default();
     let digits = last_word.split(|byte| *byte == b'=').next().unwrap_or_default();
     let decoded = Zeroizing::new(STANDARD_NO_PAD.decode(digits).unwrap_or_default());
     let is_text = |text: &&str| text.chars().all(|character| !character.is_control() || character.is_whitespace());
-    let Some(text) = std::str::from_utf8(&decoded).ok().filter(is_text) else { return Vec::new() };
+    match std::str::from_utf8(&decoded).ok().filter(|text| !text.is_empty()).filter(is_text) {
+        Some(text) => password_of_login(text).unwrap_or_else(|| extract_pieces(&decoded)),
+        None => std::str::from_utf8(last_word).ok().and_then(password_of_login).unwrap_or_default(),
+    }
+}
 
-    let login = text.split_once(':').filter(|(user, password)| {
-        is_alphanumeric_or(user, "_-.@$+") && !password.starts_with("//") && !password.starts_with(char::is_whitespace)
-    });
-    // Some providers take the key as the user name.
-    let passwords = login.map(|(_, password)| extract_pieces(password.as_bytes()));
-    passwords.filter(|passwords| !passwords.is_empty()).unwrap_or_else(|| extract_pieces(&decoded))
+/// The pieces in the password of `user:PASSWORD`. Some providers take the key as the user name, and have none there.
+fn password_of_login(text: &str) -> Option<Vec<Piece>> {
+    let (user, password) = text.split_once(':')?;
+    let is_login =
+        is_alphanumeric_or(user, "_-.@$+") && !password.starts_with("//") && !password.starts_with(char::is_whitespace);
+    is_login.then(|| extract_pieces(password.as_bytes())).filter(|pieces| !pieces.is_empty())
 }
 
 /// The random words in a piece such as `Bearer TOKEN` or `user:TOKEN@tcp(db)`. Base64 and a JWT are one word.
@@ -578,8 +582,12 @@ mod tests {
         let spellings = pieces_to_search(b"Zq8 vT'2mB").into_iter().map(|piece| String::from_utf8(piece.text.to_vec()));
         let spellings: Vec<String> = spellings.flatten().collect();
         assert_eq!(spellings, ["Zq8 vT'2mB", "Zq8+vT'2mB", r"Zq8 vT'\''2mB", r#"Zq8 vT'"'"'2mB"#]);
-        assert_eq!(*pieces_to_search(b"app:Yq8vT2mBx4Kd77Lm@tcp(db)")[1].whole, b"Yq8vT2mBx4Kd77Lm");
-        for value in ["user app on >Yq8vT2mBx4Kd77Lm ~* +@all", "scott/Yq8vT2mBx4Kd77Lm@db:1521/x"] {
+        assert_eq!(*pieces_to_search(b"deploy:Otter-2051")[1].whole, b"Otter-2051");
+        for value in [
+            "app:Yq8vT2mBx4Kd77Lm@tcp(db)",
+            "user app on >Yq8vT2mBx4Kd77Lm ~* +@all",
+            "scott/Yq8vT2mBx4Kd77Lm@db:1521/x",
+        ] {
             assert!(pieces_to_search(value.as_bytes()).iter().any(|piece| *piece.whole == b"Yq8vT2mBx4Kd77Lm"));
         }
         assert_eq!(*pieces_to_search("Grüße-Zq8vT2".as_bytes())[1].whole, b"Gr\xfc\xdfe-Zq8vT2");
@@ -590,7 +598,7 @@ mod tests {
     fn a_password_is_found_inside_base64() {
         let inside = |plain: &[u8]| -> Vec<Vec<u8>> {
             let header = format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(plain));
-            let pieces = pieces_in_base64(&extract_pieces(header.as_bytes())[0]);
+            let pieces = inner_pieces(&extract_pieces(header.as_bytes())[0]);
             pieces.iter().map(|piece| piece.whole.to_vec()).collect()
         };
         for plain in ["Zq8vT2mB\n", "ci:Zq8vT2mB", "amqp://ci:Zq8vT2mB@mq", r#"{"user":"app12345","pw":"Zq8vT2mB"}"#] {
