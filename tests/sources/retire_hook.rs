@@ -495,7 +495,7 @@ fn the_old_value_is_erased_only_once_a_signalled_program_has_read_the_new_one() 
     until("the first read", || demo.line("service logs web").ok().contains("has").then_some(()));
 
     let rotation = demo.feed(&["secret", "rotate", "tls", "-", "--erase-old", "--yes"], b"second");
-    rotation.refused(124, &["until web reads the new value", "read its logs first", "rollback tls"]);
+    rotation.refused(124, &["until web reads the new value", "read its logs first", "rollback tls --to 1"]);
     assert!(demo.line("status --all").out.contains("web still uses an earlier value of tls"));
     let first_state = || demo.line("secret inspect tls").json()[0]["Versions"][0]["State"].clone();
     assert_ne!(first_state(), "destroyed");

@@ -142,8 +142,9 @@ impl Placeholder {
     pub fn unless_allowed(problem: &str, name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
         labels.get(ALLOW_PLACEHOLDER_LABEL).is_none_or(|value| value != "true").then(|| {
             format!(
-                "the new value {problem}; check where it came from; only if it is right, run `wardroom secret update --label-add \
-                 {ALLOW_PLACEHOLDER_LABEL}=true {name}`, which turns such checks off until you remove the label"
+                "the new value {problem}; check where it came from; only if it is right, run `wardroom secret update \
+                 --label-add {ALLOW_PLACEHOLDER_LABEL}=true {name}`, which turns such checks off until you remove \
+                 the label"
             )
         })
     }

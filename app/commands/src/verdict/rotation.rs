@@ -162,11 +162,10 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     }
     let mut files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
     if let Some(file) = files.find(|file| copies::reads::has_ignored_signal(view, file)) {
-        let service = wardroom_api::service_of(&file.task_name);
+        let (service, version) = (wardroom_api::service_of(&file.task_name), file.version);
         let text = format!(
-            "a program of {service} still uses v{}; if its logs show that it rejects the new value, \
-             run `wardroom secret rollback {}` before it restarts",
-            file.version,
+            "a program of {service} still uses v{version}; if its logs show that it rejects the new value, \
+             run `wardroom secret rollback {} --to {version}` before it restarts",
             display_name(&rotation.secret_name)
         );
         verdict.note(NoteLevel::Warning, text);

@@ -147,7 +147,7 @@ pub async fn check_recreated_secrets(
         if record.action == "secret.revoke" {
             let text = format!("secret {name} was revoked and then removed, and the file may still have its value");
             let create = format!("wardroom secret create --label {owner_label} {name} FILE");
-            let hint = format!("nothing was changed; put a new value in the file, and store it first with `{create}`");
+            let hint = format!("nothing was changed; first run `{create}`, where FILE has only a new value");
             return Err(Report::new(Exit::Conflict, text).hint(hint));
         }
         session.output.note(&format!(
