@@ -14,10 +14,13 @@ use crate::secrets;
 /// The secret values that the task's program is presumably using. For each file, and for each value inside a template,
 /// this returns the record of the version that the program read last.
 pub(crate) fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
+    // Host programs that keep an earlier version are reported by their own names.
+    let spec = view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
+    let runs_program = spec.is_some_and(|spec| spec.executor() != Executor::Files);
     let mut latest_by_target: BTreeMap<&str, &FileRecord> = BTreeMap::new();
     for file in secrets::file_records_of_task(view, task).chain(secrets::insertions_of_task(view, task)) {
         // A process may have read a later version and dropped it, while another one has kept an earlier version.
-        if file.reading() != Reading::Read || is_proved_unused(view, file) {
+        if file.reading() != Reading::Read || (runs_program && is_proved_unused(view, file)) {
             continue;
         }
         let latest = latest_by_target.entry(&file.target).or_insert(file);
@@ -25,7 +28,7 @@ pub(crate) fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a F
             *latest = file;
         }
     }
-    latest_by_target.into_values().collect()
+    latest_by_target.into_values().filter(|file| !is_proved_unused(view, file)).collect()
 }
 
 /// Whether the file is erased, and it is proved that no program has its value.
