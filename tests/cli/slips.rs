@@ -69,6 +69,7 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
     rotate("-----BEGIN CERTIFICATE-----\nMIIBszCCAVmg", &[]).refused(7, &["truncated or damaged"]);
     rotate("Bearer sk_9fK2mQ7xLp4Rt8Wz", &["--erase-old"]).refused(7, &["still has every password and key"]);
     rotate(&value("us"), &["--erase-old"]).refused(7, &["still has every password and key"]);
+    rotate("postgres://app:@db", &["--erase-old"]).refused(7, &["lacks a key", "omit --erase-old"]);
     let two_keys = |other: &str| format!("A=sk_9fK2mQ7xLp4Rt8Wz\nB={other}");
     rotate(&two_keys("Zq8vT2mB"), &[]).ok();
     rotate(&two_keys("Pk38dVn5"), &["--erase-old"]).refused(0, &["keeps 1 of the 2 passwords and keys"]);

@@ -138,6 +138,14 @@ pub(crate) fn replacement_refusal(
         return Placeholder::unless_allowed(problem, &secret.name, &secret.labels);
     }
 
+    if old_value == OldValue::Erased && !is_rollback && is_damaged(current, new) {
+        return Some(
+            "the new value lacks a key that the current one has, or looks like a message; omit --erase-old, and revoke \
+             the old version once the new one works"
+                .to_owned(),
+        );
+    }
+
     // A value that differs only in its line ending is recognized as the same credential.
     if !keys.are_all_in(new) || trim_value(current).equals(trim_value(new).expose()) {
         return None;
@@ -210,6 +218,11 @@ fn is_cut_off(value: &SecretBytes) -> bool {
 
 /// Whether `new` lacks a key that `current` has, as after a script that has failed halfway.
 pub(crate) fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
+    is_damaged(current, new) || (ValueKeys::of(current).has_token() && !ValueKeys::of(new).has_token())
+}
+
+/// Whether `new` has an empty field or a message in place of a key. A key that is merely weaker may be meant.
+fn is_damaged(current: &SecretBytes, new: &SecretBytes) -> bool {
     let (old_keys, new_keys) = (ValueKeys::of(current), ValueKeys::of(new));
     // An error message may contain an id that looks like a key.
     let is_message = |value: &SecretBytes| {
@@ -225,7 +238,7 @@ pub(crate) fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
     // The lines of a private key may end with `=`, and their number depends on its type.
     let has_emptied_field =
         new_keys.len() < old_keys.len() && empty_fields(new) > empty_fields(current) && !has_private_key(new);
-    has_emptied_field || (old_keys.has_token() && (!new_keys.has_token() || (is_message(new) && !is_message(current))))
+    has_emptied_field || (old_keys.has_token() && is_message(new) && !is_message(current))
 }
 
 /// Whether a value is only whitespace, such as the line ending that a hook still prints after its command has failed.

@@ -18,10 +18,21 @@ const VALUE_BYTES_MAX: usize = 256 * 1024;
 /// Replaces the variables in all values of a compose file.
 pub fn interpolate(root: Node, lookup: Lookup<'_>, problems: &mut Problems) -> Node {
     let budget = InsertionBudget::default();
-    map_scalars(root, &mut |scalar, location| interpolate_scalar(scalar, location, lookup, &budget, problems))
+    map_scalars(root, &mut |scalar, location| {
+        interpolate_scalar(scalar, location, lookup, IfUnset::Warn, &budget, problems)
+    })
 }
 
-/// Replaces the variables in a single text. `budget` limits how much text they may insert, and must be the same for all
+/// What happens to a variable that is not set and has no default.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum IfUnset {
+    /// It is empty, as in Compose.
+    Warn,
+    /// The text is a secret value, in which nobody would see that a part is missing.
+    Refuse,
+}
+
+/// Replaces the variables in a secret value. `budget` limits how much text they may insert, and must be the same for all
 /// texts of one file.
 pub fn interpolate_text(
     text: String,
@@ -30,7 +41,7 @@ pub fn interpolate_text(
     budget: &InsertionBudget,
     problems: &mut Problems,
 ) -> String {
-    interpolate_scalar(Scalar { text, is_unquoted: false }, location, lookup, budget, problems).text
+    interpolate_scalar(Scalar { text, is_unquoted: false }, location, lookup, IfUnset::Refuse, budget, problems).text
 }
 
 /// Writes every dollar sign as `$$`, so that [`interpolate`] restores the same values when the file is read again.
@@ -63,6 +74,7 @@ fn interpolate_scalar(
     scalar: Scalar,
     location: &SourceLocation,
     lookup: Lookup<'_>,
+    if_unset: IfUnset,
     budget: &InsertionBudget,
     problems: &mut Problems,
 ) -> Scalar {
@@ -73,7 +85,7 @@ fn interpolate_scalar(
     }
 
     let charging_lookup: Lookup<'_> = &|name| budget.lookup_and_charge(name, lookup);
-    let mut expander = Expander { remaining: &scalar.text, location, lookup: charging_lookup, problems };
+    let mut expander = Expander { remaining: &scalar.text, location, lookup: charging_lookup, if_unset, problems };
     let result = expander.expand_text(0);
     if budget.is_exceeded() {
         problems.refuse(location, InsertionBudget::EXCEEDED_MESSAGE);
@@ -142,6 +154,7 @@ struct Expander<'t, 'p> {
     remaining: &'t str,
     location: &'p SourceLocation,
     lookup: Lookup<'p>,
+    if_unset: IfUnset,
     problems: &'p mut Problems,
 }
 
@@ -196,7 +209,7 @@ impl<'t> Expander<'t, '_> {
             return self.expand_braced(depth);
         }
         let name = self.read_name().ok_or(InterpolationError::LoneDollar)?;
-        Ok(self.value_or_warn(name))
+        Ok(self.value_or_report(name))
     }
 
     /// Reads what follows `${`, such as `NAME}` or `NAME:-default}`. Returns the replacement text. The *operand* is the
@@ -204,7 +217,7 @@ impl<'t> Expander<'t, '_> {
     fn expand_braced(&mut self, depth: usize) -> Result<String, InterpolationError> {
         let name = self.read_name().ok_or(InterpolationError::NoName)?;
         if self.consume('}') {
-            return Ok(self.value_or_warn(name));
+            return Ok(self.value_or_report(name));
         }
         let empty_counts_as_unset = self.consume(':');
         let operator = self.read_operator().ok_or_else(|| InterpolationError::NoOperator { name: name.to_owned() })?;
@@ -272,6 +285,7 @@ impl<'t> Expander<'t, '_> {
             remaining: self.remaining,
             location: self.location,
             lookup: &|_| Some("x".to_owned()),
+            if_unset: self.if_unset,
             problems: &mut discarded_problems,
         };
         expander.expand_operand(depth)?;
@@ -290,19 +304,24 @@ impl<'t> Expander<'t, '_> {
         Some(name)
     }
 
-    /// Returns the value of a variable that has no default. If it is not set, warns and returns an empty text.
-    fn value_or_warn(&mut self, name: &str) -> String {
+    /// Returns the value of a variable that has no default. If it is not set, reports that and returns an empty text.
+    fn value_or_report(&mut self, name: &str) -> String {
         if let Some(value) = (self.lookup)(name) {
             return value;
         }
         // A name in mixed case is more likely the rest of a password, so it is not shown.
-        let warning = if name.contains(char::is_lowercase) && name.contains(char::is_uppercase) {
-            "the text after a $ is taken for a variable that is not set, and is dropped; to keep it, write $$"
+        let message = if name.contains(char::is_lowercase) && name.contains(char::is_uppercase) {
+            "the text after a $ is taken for a variable that is not set, and would be dropped; to keep it, write $$"
                 .to_owned()
+        } else if self.if_unset == IfUnset::Refuse {
+            format!("the variable {name} is not set; export it, or write ${{{name}:-}} if it may be empty")
         } else {
             format!("the variable {name} is not set and is treated as empty; export it, or write ${{{name}:-default}}")
         };
-        self.problems.warn(self.location, warning);
+        match self.if_unset {
+            IfUnset::Warn => self.problems.warn(self.location, message),
+            IfUnset::Refuse => self.problems.refuse(self.location, message),
+        }
         String::new()
     }
 }
