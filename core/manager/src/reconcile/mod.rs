@@ -43,6 +43,7 @@ mod runners;
 pub(crate) mod settled;
 mod shared_units;
 mod slots;
+mod slow_motion;
 mod tasks;
 #[cfg(test)]
 mod tests;
@@ -71,6 +72,7 @@ use crate::placement::Usage;
 use crate::raft::ProposeError;
 use crate::reconcile::agenda::Agenda;
 use crate::reconcile::decision::Decision;
+use crate::reconcile::slow_motion::StepPauses;
 use crate::replica::{Applied, Changes, ScanThrottle};
 use crate::worklist::{Scope, earliest, time_until};
 
@@ -99,6 +101,7 @@ pub(crate) async fn lead(context: Context) {
     let mut leader = Leader::default();
     let mut changes = Changes::everything();
     let mut throttle = ScanThrottle::default();
+    let mut step_pauses = StepPauses::default();
     let mut next_full_round = Instant::now() + FULL_ROUND_INTERVAL;
     // A leader that briefly loses its quorum restarts this function in the same term. So even at the start, a proposal
     // from the previous run may be pending.
@@ -121,6 +124,11 @@ pub(crate) async fn lead(context: Context) {
         }
         let round = leader.run_round(context, &mut changes, &mut applied);
         throttle.record_scan(round.objects_examined);
+
+        if step_pauses.pause_before(context, &round.commands).await {
+            // The commands may be outdated by now.
+            continue;
+        }
 
         let mut wake_at = round.wake_at;
         if !round.commands.is_empty() {
