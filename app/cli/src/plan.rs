@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use wardroom_api::{Labeled, v1};
 use wardroom_commands::output::{Plan, Table};
 use wardroom_report::sanitize;
-use wardroom_view::plan_text::{PlanLine, PlanText};
+use wardroom_view::plan_text::{Outline, PlanLine, PlanText};
 
 /// Formats the plan as the JSON document that `--plan` prints.
 pub fn to_json(plan: &Plan, text: &PlanText) -> Value {
@@ -63,6 +63,9 @@ pub fn to_text(plan: &v1::Plan, text: &PlanText) -> String {
         append_hosts(&mut page, "New files on:", &plan.arrives);
         append_hosts(&mut page, "Old files erased on:", &plan.leaves);
         append_hosts(&mut page, "Old files kept until reconnected:", &plan.stays);
+    }
+    for sentence in text.outline.iter().flat_map(Outline::sentences) {
+        let _ = writeln!(page, "{}", sanitize(&sentence));
     }
     for note in notes {
         let _ = writeln!(page, "{}: {}", note.level.label(), sanitize(&note.text));

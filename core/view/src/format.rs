@@ -43,6 +43,16 @@ pub fn service_name(service: &Service) -> &str {
     }
 }
 
+/// The name of the stack that the service belongs to.
+pub fn stack_name(service: &Service) -> Option<&str> {
+    Some(service.spec.as_ref()?.labels.get(wardroom_api::teams::STACK_LABEL)?)
+}
+
+/// Removes the prefix `STACK_` from a name, if the name has it.
+pub fn strip_stack_prefix<'a>(stack: Option<&str>, name: &'a str) -> &'a str {
+    stack.and_then(|stack| name.strip_prefix(stack)?.strip_prefix('_')).unwrap_or(name)
+}
+
 /// Formats a size, such as `32 bytes`, `3.9 KiB` or `1.2 MiB`.
 pub fn size(bytes: u64) -> String {
     const KIB: u64 = 1024;

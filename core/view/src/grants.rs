@@ -32,7 +32,7 @@ impl<'a> ActiveTasks<'a> {
 }
 
 /// The grants of a service. A service without a spec has none.
-pub(crate) fn of_service(service: &Service) -> &[Grant] {
+pub fn of_service(service: &Service) -> &[Grant] {
     match &service.spec {
         Some(spec) => &spec.grants,
         None => &[],

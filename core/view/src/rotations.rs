@@ -51,6 +51,59 @@ pub fn blocking_node<'a>(view: &'a ClusterView, rotation: &Rotation) -> Option<&
         .find(|node| members::is_down(node))
 }
 
+/// The steps of a rotation, which plans, the map and the command line all call by these names.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Step {
+    Store,
+    Deliver,
+    Watch,
+    Erase,
+}
+
+impl Step {
+    pub const ALL: [Self; 4] = [Self::Store, Self::Deliver, Self::Watch, Self::Erase];
+
+    /// The step at which a running rotation is. A rotation that updates its tasks one by one also watches each of them
+    /// while it delivers.
+    pub fn of(view: &ClusterView, rotation: &Rotation) -> Self {
+        // At full speed, the value is stored by the time that anyone sees the rotation.
+        let is_slowed = view.leader().is_some_and(|leader| leader.is_slowed);
+        let Progress { done, watched, tasks } = progress(view, rotation);
+        if is_slowed && view.file_records_of_secret(&rotation.secret_id).all(|file| file.version != rotation.to) {
+            Self::Store
+        } else if done + watched < tasks {
+            Self::Deliver
+        } else {
+            Self::Watch
+        }
+    }
+
+    pub fn name(self) -> &'static str {
+        match self {
+            Self::Store => "Store",
+            Self::Deliver => "Deliver",
+            Self::Watch => "Watch",
+            Self::Erase => "Erase",
+        }
+    }
+}
+
+/// Says how far a running rotation is, such as `delivered to 2 of 5 tasks` or `watching 5 tasks, 2 stable`.
+pub fn describe_progress(view: &ClusterView, rotation: &Rotation) -> String {
+    let Progress { done, watched, tasks } = progress(view, rotation);
+    let tasks = format::count(tasks, "task");
+    let step = match Step::of(view, rotation) {
+        Step::Store => return "stored on the managers".to_owned(),
+        Step::Deliver => format!("delivered to {} of {tasks}", format::number(done + watched)),
+        Step::Watch | Step::Erase => format!("watching {tasks}"),
+    };
+    // `settled` can include tasks that are about to be replaced.
+    match task_counts(rotation).settled.min(done) {
+        0 => step,
+        stable => format!("{step}, {} stable", format::number(stable)),
+    }
+}
+
 /// How many tasks a secret's rotation affects and how far they are, as the leader reports it, summed over all services.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct TaskCounts {
@@ -78,7 +131,7 @@ pub struct Progress {
     /// The number of tasks that the rotation has finished with.
     pub done: u64,
     /// The number of tasks that have the new file, but will be replaced unless their programs read it.
-    pub monitored: u64,
+    pub watched: u64,
     pub tasks: u64,
 }
 
@@ -86,9 +139,9 @@ pub struct Progress {
 pub fn progress(view: &ClusterView, rotation: &Rotation) -> Progress {
     let mut total = Progress::default();
     for report in &rotation.services {
-        let Progress { done, monitored, tasks } = service_progress(view, rotation, report);
+        let Progress { done, watched, tasks } = service_progress(view, rotation, report);
         total.done += done;
-        total.monitored += monitored;
+        total.watched += watched;
         total.tasks += tasks;
     }
     total
@@ -103,7 +156,7 @@ pub fn service_progress(view: &ClusterView, rotation: &Rotation, report: &Rotati
     let spec = view.services.get(&report.service_id).and_then(|service| service.spec.as_ref());
     let spec = match spec {
         Some(spec) if is_running(rotation) && !spec.one_off && spec.executor() != Executor::Swarm => spec,
-        _ => return Progress { done: report.verified.into(), monitored: 0, tasks: report.tasks.into() },
+        _ => return Progress { done: report.verified.into(), watched: 0, tasks: report.tasks.into() },
     };
 
     let tasks = if spec.global {
@@ -114,7 +167,7 @@ pub fn service_progress(view: &ClusterView, rotation: &Rotation, report: &Rotati
     let delivered = u64::from(report.verified).min(tasks);
     // A task that may still be replaced is done only once it has settled.
     let done = if may_replace_tasks(view, rotation, spec) { u64::from(report.settled).min(tasks) } else { delivered };
-    Progress { done, monitored: delivered.saturating_sub(done), tasks }
+    Progress { done, watched: delivered.saturating_sub(done), tasks }
 }
 
 /// Counts the nodes on which the service has a task now, or had one at any time since the rotation started.
@@ -178,8 +231,8 @@ mod tests {
                 RotationProgress { service_id: "s".into(), tasks, verified, settled, ..RotationProgress::default() };
             let rotation =
                 Rotation { secret_id: "x".into(), phase: phase.into(), services: vec![part], ..Rotation::default() };
-            let Progress { done, monitored, tasks } = progress(&view, &rotation);
-            (done, monitored, tasks)
+            let Progress { done, watched, tasks } = progress(&view, &rotation);
+            (done, watched, tasks)
         });
         assert_eq!(displayed, [(0, 6, 6), (0, 3, 6), (3, 3, 6), (3, 0, 6), (6, 0, 6)]);
     }

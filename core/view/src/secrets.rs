@@ -164,7 +164,7 @@ pub fn next_version_with_lookup(view: &ClusterView, secret: &Secret, secret_exis
 
 /// The name to which `_vN` is appended to name a version. On a Docker Swarm, a secret named `db_v2` continues as
 /// `db_v3`, so its base name is `db`.
-fn version_base_name<'a>(view: &ClusterView, secret: &'a Secret) -> &'a str {
+pub(crate) fn version_base_name<'a>(view: &ClusterView, secret: &'a Secret) -> &'a str {
     if Capabilities::of(view).backend == Backend::DockerSwarm
         && let Some((base_name, number)) = secret.name.rsplit_once("_v")
         && number.parse::<u32>().is_ok()
@@ -270,6 +270,11 @@ pub fn is_grant_delivered(view: &ClusterView, service: &Service, grant: &Grant) 
         let file = task.files.iter().find(|file| grants::is_file_of(grant, file));
         evidence::is_responding(view, &task.node_id) && file.is_some_and(|file| is_verified(view, task, file))
     })
+}
+
+/// The path at which a task's own program finds the file of a grant.
+pub(crate) fn program_path(grant: &Grant) -> String {
+    if grant.target.starts_with('/') { grant.target.clone() } else { format!("/run/secrets/{}", grant.target) }
 }
 
 /// The directory on the task's node in which wardroom writes the secrets for programs on the host (the `files`

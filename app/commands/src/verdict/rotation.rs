@@ -78,7 +78,7 @@ fn judge_running(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict
     let view = inputs.view;
     let v1::Rotation { secret_name: name, from, to, message, .. } = rotation;
     if rotation.paused {
-        let progress = progress_text(view, rotation);
+        let progress = rotations::describe_progress(view, rotation);
         let text = format!("the rotation of {name} to version {to} is paused{}: {progress}", reason_suffix(rotation));
         return Verdict::waiting(inputs, &text, Duration::ZERO, || {
             Report::failure(&text).hint(format!(
@@ -122,7 +122,11 @@ fn running_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     // the Swarm's own services.
     let mut services = rotation.services.iter().filter_map(|progress| view.services.get(&progress.service_id));
     let involves_swarm = !Capabilities::of(view).runs_rotations || services.any(swarm::is_sync_service);
-    let progress = if involves_swarm && !message.is_empty() { message.clone() } else { progress_text(view, rotation) };
+    let progress = if involves_swarm && !message.is_empty() {
+        message.clone()
+    } else {
+        rotations::describe_progress(view, rotation)
+    };
     format!("rotating {} to v{to}: {progress}", display_name(name))
 }
 
@@ -373,20 +377,6 @@ fn swarm_timeout(view: &ClusterView, rotation: &v1::Rotation) -> Option<Duration
     timeout
 }
 
-/// Formats the progress of a rotation. For example, `1 of 4 tasks updated, 0 stable`. If some tasks have the new file
-/// but are still being monitored for failures, the text counts those instead of the stable ones.
-fn progress_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
-    let rotations::Progress { done, monitored, tasks } = rotations::progress(view, rotation);
-    let updated = format!("{} of {} updated", format::number(done), format::count(tasks, "task"));
-    if monitored > 0 {
-        return format!("{updated}, {} monitored with the new file", format::number(monitored));
-    }
-    // `settled` can include tasks that are about to be replaced, whereas `done` is limited to the desired number of
-    // tasks. Never show more stable tasks than updated ones.
-    let stable = rotations::task_counts(rotation).settled.min(done);
-    format!("{updated}, {} stable", format::number(stable))
-}
-
 /// Describes the cause of a rollback, and how many tasks still have the new version.
 fn rollback_text(view: &ClusterView, rotation: &v1::Rotation) -> String {
     let cause = format::with_hostnames(view, rotations::failure_cause(rotation));
@@ -426,7 +416,7 @@ fn stalled_error(view: &ClusterView, rotation: &v1::Rotation) -> Report {
     }
 
     let capabilities = Capabilities::of(view);
-    let progress = progress_text(view, rotation);
+    let progress = rotations::describe_progress(view, rotation);
     let delivery = DeliveryStatus::of_version(view, &rotation.secret_id, rotation.to);
     let waiting = format!("{}{}", delivery.waiting_text(), reason_suffix(rotation));
     let verb = if capabilities.verifies_deliveries { "have confirmed it" } else { "have received it" };

@@ -182,11 +182,11 @@ fn only_the_expected_end_of_a_rotation_is_a_success() {
 }
 
 #[test]
-fn tasks_that_have_the_new_file_but_may_be_replaced_are_counted_as_monitored() {
+fn tasks_that_have_the_new_file_but_may_be_replaced_are_watched() {
     let mut view = rotated();
     let change = rotate(&mut view, RotationPhase::Rolling, |rotation| rotation.services[0].verified = 4);
     let error = judged(&change, &view, true).into_result().unwrap_err();
-    assert!(error.message.contains("0 of 4 tasks updated, 4 monitored with the new file"), "{}", error.message);
+    assert!(error.message.contains("watching 4 tasks"), "{}", error.message);
 }
 
 #[test]
@@ -195,7 +195,7 @@ fn a_paused_rotation_stalls_at_once_and_says_how_to_continue() {
     let change = rotate(&mut view, RotationPhase::Verifying, |rotation| rotation.paused = true);
     assert!(matches!(judged(&change, &view, false).state, State::UnderWay { stall_timeout: Duration::ZERO }));
     let error = judged(&change, &view, true).into_result().unwrap_err();
-    assert_eq!(error.message, "the rotation of db to version 2 is paused: 1 of 4 tasks updated, 0 stable");
+    assert_eq!(error.message, "the rotation of db to version 2 is paused: delivered to 1 of 4 tasks");
     let hint = error.hint.unwrap();
     assert!(hint.contains("rotation resume db") && hint.contains("rotation cancel db"), "{hint}");
 }

@@ -572,7 +572,10 @@ mod tests {
         assert_eq!(variables[1].1.as_deref(), Some("pa$word 1 shell"));
         assert_eq!(variables[2].1.as_deref(), Some("$A"));
         let (_, messages) = read("A=u:${PASSWORD}@db${PORT:-}\n", DollarMode::Expand(&|_| None));
-        assert_eq!(messages, [".env:1:1: the variable PASSWORD is not set; export it, or write ${PASSWORD:-} if it may be empty"]);
+        assert_eq!(
+            messages,
+            [".env:1:1: the variable PASSWORD is not set; export it, or write ${PASSWORD:-} if it may be empty"]
+        );
         let (_, messages) = read("A=Kx7$Lq0Zx81\n", DollarMode::Expand(&|_| None));
         assert!(messages[0].contains("write $$") && !messages[0].contains("Lq0"), "{messages:?}");
         for (text, expected) in [

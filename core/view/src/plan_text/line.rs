@@ -32,6 +32,8 @@ pub struct PlanLine {
     /// Set if this line was merged from several lines that differed only in their subject. It is the text that those
     /// lines had in common, without the `each: ` that merging may add.
     pub text_before_merge: Option<String>,
+    /// Whether the plan's outline, if it has one, says the same more briefly.
+    pub is_outlined: bool,
 }
 
 impl PlanLine {
@@ -46,6 +48,7 @@ impl PlanLine {
             amount: String::new(),
             text: text.into(),
             text_before_merge: None,
+            is_outlined: false,
         }
     }
 

@@ -3,6 +3,7 @@
 
 pub mod grants;
 mod line;
+mod outline;
 pub mod revocation;
 mod rotation;
 mod subject;
@@ -14,7 +15,9 @@ use wardroom_api::{ClusterView, ValueCheck};
 pub use self::grants::{GrantEdit, Route, RouteChange};
 use self::line::merge_similar_lines;
 pub use self::line::{PlanLine, Verb};
+pub use self::outline::{Outline, PlannedStep, StableFile};
 pub use self::revocation::PlannedRevocation;
+use self::rotation::Description;
 pub use self::rotation::PlannedRotation;
 use crate::{Capabilities, format};
 
@@ -25,25 +28,26 @@ pub struct PlanText {
     /// The most important fact about the plan, such as `v1 is kept until api is running`. It is never truncated.
     pub verdict: String,
     pub lines: Vec<PlanLine>,
+    /// Set if the plan rotates one secret.
+    pub outline: Option<Outline>,
 }
 
 impl PlanText {
     /// Describes a plan. If the change rotates secrets, `rotated` says which, and the lines then describe the effect on
     /// each service instead of the plan's steps.
     pub fn new(plan: &Plan, rotated: Option<&PlannedRotation>, view: &ClusterView, now_ms: i64) -> Self {
-        let (erasure_delay, mut lines) = match rotated {
-            // A rotation on a Docker Swarm replaces all tasks, which the steps of its plan already describe.
-            Some(rotated) if Capabilities::of(view).changes_files_in_place => {
-                rotation::describe(plan, rotated, view, now_ms)
-            }
-            _ => (None, merge_similar_lines(step_lines(plan, view))),
-        };
+        let Description { mut erasure_delay, mut lines, outline } =
+            rotated.map(|rotated| rotation::describe(plan, rotated, view, now_ms)).unwrap_or_default();
+        // A rotation on a Docker Swarm replaces all tasks, which the steps of its plan already describe.
+        if rotated.is_none() || !Capabilities::of(view).changes_files_in_place {
+            (erasure_delay, lines) = (None, merge_similar_lines(step_lines(plan, view)));
+        }
         // A warning or refusal is about the whole change, so its line has an empty subject.
         let problems = plan.checks.iter().filter(|check| check.level() != CheckLevel::Ok);
         lines.extend(problems.map(|check| PlanLine { level: check.level(), ..PlanLine::sentence("", &check.text) }));
 
         let (level, verdict) = choose_verdict(erasure_delay, &lines);
-        Self { level, verdict, lines }
+        Self { level, verdict, lines, outline }
     }
 
     /// The lines about the whole change, such as warnings, except those that would repeat the verdict. Several checks

@@ -9,9 +9,10 @@ use wardroom_api::v1::{
 use wardroom_api::{ClusterView, ProgramHealth};
 
 use super::line::{MAX_SIMILAR_LINES, PlanLine, merge_similar_lines};
+use super::outline::Outline;
 use crate::copies::{self, old_values, swarm};
 use crate::order::natural_order;
-use crate::{credentials, format, grants, secrets, service_status, time};
+use crate::{Capabilities, credentials, format, grants, secrets, service_status, time};
 
 /// If there are more tasks or nodes than this, a line counts them instead of naming them.
 const MAX_NAMES: usize = 8;
@@ -25,20 +26,30 @@ pub struct PlannedRotation {
     pub restored_version: Option<u32>,
 }
 
-/// Describes a planned rotation. Returns a warning if something will delay the erasure of the old values, and the lines
-/// of the plan.
-pub(super) fn describe(
-    plan: &Plan,
-    rotated: &PlannedRotation,
-    view: &ClusterView,
-    now_ms: i64,
-) -> (Option<String>, Vec<PlanLine>) {
+#[derive(Default)]
+pub(super) struct Description {
+    /// A warning if something will delay the erasure of the old values.
+    pub erasure_delay: Option<String>,
+    pub lines: Vec<PlanLine>,
+    pub outline: Option<Outline>,
+}
+
+/// What becomes of the value that a rotation replaces.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum OldValue {
+    Kept,
+    Erased,
+    ErasedWhenUnused,
+}
+
+pub(super) fn describe(plan: &Plan, rotated: &PlannedRotation, view: &ClusterView, now_ms: i64) -> Description {
     let rotated_secrets: Vec<&Secret> = rotated.secret_ids.iter().filter_map(|id| view.secrets.get(id)).collect();
     let services = affected_services(view, &rotated_secrets, now_ms);
     let erasure_delay =
         if rotated.erases_old { old_values::predict_erasure_delay(view, &rotated_secrets, now_ms) } else { None };
 
     let mut lines = Vec::new();
+    let mut outline = None;
     if let [secret] = rotated_secrets.as_slice() {
         if let Some(restored_version) = rotated.restored_version {
             let new_version = format!("v{}", secrets::next_version(view, secret));
@@ -48,8 +59,10 @@ pub(super) fn describe(
         lines.extend(merge_similar_lines(pinned_grant_lines(view, secret)));
         let has_value_to_replace = secret.current > 0;
         if has_value_to_replace {
-            let text = describe_old_value(plan, view, secret, rotated, erasure_delay.is_some());
-            lines.push(PlanLine::sentence(format!("v{}", secret.current), text));
+            let (old_value, text) = describe_old_value(plan, view, secret, rotated, erasure_delay.is_some());
+            let is_outlined = old_value != OldValue::ErasedWhenUnused;
+            lines.push(PlanLine { is_outlined, ..PlanLine::sentence(format!("v{}", secret.current), text) });
+            outline = Outline::new(view, secret, &services, old_value).filter(|_| plan.runnable);
         }
     } else if !rotated_secrets.is_empty() {
         let subject = format!("{} secrets", format::number(rotated_secrets.len()));
@@ -57,42 +70,65 @@ pub(super) fn describe(
         lines.push(PlanLine::sentence(subject, format!("each get a new value{erasure_note}")));
         lines.extend(service_lines(&services));
     }
-    (erasure_delay, lines)
+    Description { erasure_delay, lines, outline }
 }
 
 /// A service that gets a new version of at least one secret.
-struct AffectedService<'a> {
-    name: &'a str,
-    running_tasks: usize,
-    desired_tasks: usize,
-    effect: Effect,
+pub(super) struct AffectedService<'a> {
+    pub id: &'a str,
+    pub name: &'a str,
+    pub spec: &'a ServiceSpec,
+    /// The grants whose files will change.
+    pub grants: Vec<&'a Grant>,
+    pub running_tasks: usize,
+    pub desired_tasks: usize,
+    pub effect: Effect,
     /// Why the service's tasks are already failing, if they are.
     failure_reason: Option<String>,
 }
 
 /// What the rotation does to the tasks of one service, as the end of a sentence that begins with "3 tasks".
-struct Effect {
+pub(super) struct Effect {
     /// What the tasks do in the rotation, as in "3 tasks get the new file": `get`, `restart` or `put`.
     verb: &'static str,
     /// The rest of a sentence such as "3 tasks get the new file" after its verb, here `the new file`.
     text: String,
     /// Whether the rotation will restart some of the tasks unless their programs read the new secret file in time.
     may_restart: bool,
+    /// The effect in a few words, such as `SIGHUP, one by one`.
+    pub summary: String,
+    /// Whether the summary leaves out nothing that the user has to know.
+    is_simple: bool,
+}
+
+impl Effect {
+    fn simple(verb: &'static str, text: String, summary: impl Into<String>) -> Self {
+        Self { verb, text, may_restart: false, summary: summary.into(), is_simple: true }
+    }
 }
 
 impl<'a> AffectedService<'a> {
-    /// Works out how a rotation affects `service`. `changed_grants` are the service's grants whose files will change.
-    fn new(view: &ClusterView, service: &'a Service, tasks: &[&Task], changed_grants: &[&Grant], now_ms: i64) -> Self {
+    /// Works out how a rotation that changes the files of these `grants` affects `service`.
+    fn new(
+        view: &ClusterView,
+        service: &'a Service,
+        tasks: &[&Task],
+        grants: Vec<&'a Grant>,
+        now_ms: i64,
+    ) -> Option<Self> {
         let active_tasks: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
         let running_tasks = active_tasks.iter().filter(|task| task.state() == TaskState::Running).count();
-        let spec = service.spec.clone().unwrap_or_default();
-        Self {
-            name: format::service_name(service),
+        let spec = service.spec.as_ref()?;
+        Some(Self {
+            id: &service.id,
+            name: &spec.name,
+            spec,
             running_tasks,
             desired_tasks: if spec.global { active_tasks.len() } else { spec.replicas as usize },
-            effect: effect_on_tasks(view, &spec, &active_tasks, running_tasks, changed_grants),
+            effect: effect_on_tasks(view, spec, &active_tasks, running_tasks, &grants),
+            grants,
             failure_reason: service_status::current_failure_reason(view, service, tasks, now_ms),
-        }
+        })
     }
 
     fn to_line(&self) -> PlanLine {
@@ -106,7 +142,8 @@ impl<'a> AffectedService<'a> {
             return PlanLine { level: CheckLevel::Warn, amount, ..PlanLine::sentence(self.name, text) };
         }
         let text = conjugate(self.effect.verb, &self.effect.text, self.running_tasks);
-        PlanLine { amount, ..PlanLine::sentence(self.name, text) }
+        let is_outlined = self.effect.is_simple && self.running_tasks == self.desired_tasks;
+        PlanLine { amount, is_outlined, ..PlanLine::sentence(self.name, text) }
     }
 }
 
@@ -142,7 +179,7 @@ fn affected_services<'a>(view: &'a ClusterView, rotated_secrets: &[&Secret], now
             .iter()
             .filter(|grant| gets_new_version(grant, &secret_ids) || template_targets.contains(grant.target.as_str()))
             .collect();
-        affected.push(AffectedService::new(view, service, tasks, &changed_grants, now_ms));
+        affected.extend(AffectedService::new(view, service, tasks, changed_grants, now_ms));
     }
     affected.sort_by_key(|service| (service.failure_reason.is_none(), service.name));
     affected
@@ -178,7 +215,8 @@ fn effect_on_tasks(
     grants: &[&Grant],
 ) -> Effect {
     if spec.executor() == Executor::Swarm {
-        return Effect { verb: "put", text: describe_swarm_sync(view, &spec.name, grants), may_restart: false };
+        let text = describe_swarm_sync(view, &spec.name, grants);
+        return Effect { is_simple: false, ..Effect::simple("put", text, "Docker replaces tasks") };
     }
 
     let files = match grants.len() {
@@ -188,31 +226,36 @@ fn effect_on_tasks(
     let update_settings = spec.update_or_default();
     let pace = describe_pace(&update_settings, running_tasks);
     if let Some(hook) = spec.reload_hook() {
+        let summary = format!("{}{pace}", if hook.restarts() { "restart" } else { "reload" });
         let hook = describe_hook(view, hook, update_settings.monitor_ms, active_tasks);
         let check = if spec.has_unchecked_hook() { "" } else { "; its health check must pass" };
         let text = format!("{files}{pace}{hook}{check}");
-        return Effect { verb: "get", text, may_restart: false };
+        return Effect { is_simple: false, ..Effect::simple("get", text, summary) };
     }
-    if !spec.runs_once() && grants.iter().any(|grant| grant.on_change() == OnChange::Restart) {
-        return Effect { verb: "restart", text: format!("with {files}{pace}"), may_restart: false };
+    let needs_new_tasks = !Capabilities::of(view).changes_files_in_place
+        || grants.iter().any(|grant| grant.on_change() == OnChange::Restart);
+    if !spec.runs_once() && needs_new_tasks {
+        return Effect::simple("restart", format!("with {files}{pace}"), format!("restart{pace}"));
     }
 
     let signals: BTreeSet<&str> =
         grants.iter().map(|grant| grant.signal.as_str()).filter(|signal| !signal.is_empty()).collect();
     if !signals.is_empty() {
         let signals = Vec::from_iter(signals).join(" and ");
-        return Effect { verb: "get", text: format!("{files} and {signals}{pace}"), may_restart: false };
+        return Effect::simple("get", format!("{files} and {signals}{pace}"), format!("{signals}{pace}"));
     }
 
     if spec.runs_once() {
-        return Effect { verb: "get", text: format!("{files}, and no restart: it runs once"), may_restart: false };
+        return Effect::simple("get", format!("{files}, and no restart: it runs once"), "no restart: runs once");
     }
 
     // With `on-change=auto`, a task gets the new file, and is replaced if its program does not read it in time.
     let can_replace_tasks = !spec.one_off && spec.executor() != Executor::Files;
     let task_names = if can_replace_tasks { tasks_that_may_restart(view, active_tasks, grants) } else { Vec::new() };
     let restart_note = describe_possible_restarts(&task_names, update_settings.monitor_ms);
-    Effect { verb: "get", text: format!("{files}{restart_note}"), may_restart: !task_names.is_empty() }
+    let may_restart = !task_names.is_empty();
+    let summary = if may_restart { "re-read or restart" } else { "no restart" };
+    Effect { may_restart, ..Effect::simple("get", format!("{files}{restart_note}"), summary) }
 }
 
 /// Says what a reload hook does, with the machines in the order of the rollout.
@@ -264,7 +307,7 @@ fn describe_pace(settings: &RollSettings, task_count: usize) -> String {
 }
 
 /// Formats a whole number of seconds below a minute as `5 s`, and any other duration exactly, such as `1.5s`.
-fn format_seconds(length_ms: u64) -> String {
+pub(super) fn format_seconds(length_ms: u64) -> String {
     if length_ms < 60_000 && length_ms.is_multiple_of(1_000) {
         format!("{} s", length_ms / 1_000)
     } else {
@@ -324,22 +367,27 @@ fn service_lines(services: &[AffectedService<'_>]) -> Vec<PlanLine> {
 /// Groups the services by what the rotation does to them, and builds one line per group with its number of services and
 /// tasks.
 fn lines_by_effect(services: &[&AffectedService<'_>]) -> Vec<PlanLine> {
-    let mut by_effect: BTreeMap<(&str, &str), (Vec<String>, usize)> = BTreeMap::new();
+    let mut by_effect: BTreeMap<(&str, &str, bool), (Vec<String>, usize)> = BTreeMap::new();
     for service in services {
         let effect = &service.effect;
         // Leave out the names of the tasks that may restart. They differ between services, so no two services would
         // share a line.
         let text = if effect.may_restart { "new files, and some restart" } else { effect.text.as_str() };
-        let (names, task_count) = by_effect.entry((effect.verb, text)).or_default();
+        let (names, task_count) = by_effect.entry((effect.verb, text, effect.is_simple)).or_default();
         names.push(service.name.to_owned());
         *task_count += service.running_tasks;
     }
 
     let mut lines = Vec::new();
-    for ((verb, text), (names, task_count)) in by_effect {
+    for ((verb, text, is_outlined), (names, task_count)) in by_effect {
         let subject = format::count(names.len(), "service");
         let amount = format::count(task_count, "task");
-        lines.push(PlanLine { names, amount, ..PlanLine::sentence(subject, conjugate(verb, text, task_count)) });
+        lines.push(PlanLine {
+            names,
+            amount,
+            is_outlined,
+            ..PlanLine::sentence(subject, conjugate(verb, text, task_count))
+        });
     }
     lines
 }
@@ -357,14 +405,14 @@ fn pinned_grant_lines(view: &ClusterView, secret: &Secret) -> Vec<PlanLine> {
     lines
 }
 
-/// Describes what happens to the secret's current value, as the end of a sentence that begins with "v1".
+/// Returns what happens to the secret's current value, also as the end of a sentence that begins with "v1".
 fn describe_old_value(
     plan: &Plan,
     view: &ClusterView,
     secret: &Secret,
     rotated: &PlannedRotation,
     is_erasure_delayed: bool,
-) -> String {
+) -> (OldValue, String) {
     let when = match credentials::retire_after_ms(secret) {
         wait_ms if wait_ms > 0 && !rotated.erases_old => {
             format!("after {}, once nothing uses it", time::long_duration(i64::try_from(wait_ms).unwrap_or(i64::MAX)))
@@ -372,7 +420,7 @@ fn describe_old_value(
         _ => "once nothing uses it".to_owned(),
     };
     if let Some(hook) = &secret.retire_hook {
-        return format!("is permanently retired by hook {} {when}", hook.name);
+        return (OldValue::ErasedWhenUnused, format!("is permanently retired by hook {} {when}", hook.name));
     }
     if secret.schedule.is_some() && secret.credentials.iter().any(|credential| credential.version == secret.current) {
         let previous = credentials::pending_withdrawals(secret)
@@ -381,16 +429,15 @@ fn describe_old_value(
         let previous = previous
             .filter(|_| rotated.restored_version.is_none())
             .map(|old| format!("; v{} stops working now, and its open sessions are ended", old.version));
-        return format!(
-            "is destroyed, its account disabled and its sessions ended, {when}{}",
-            previous.unwrap_or_default()
-        );
+        let previous = previous.unwrap_or_default();
+        let text = format!("is destroyed, its account disabled and its sessions ended, {when}{previous}");
+        return (OldValue::ErasedWhenUnused, text);
     }
     if is_erasure_delayed {
-        return "stays for now, and is erased once nothing needs it".to_owned();
+        return (OldValue::ErasedWhenUnused, "stays for now, and is erased once nothing needs it".to_owned());
     }
     if !rotated.erases_old {
-        return "is kept encrypted for a rollback".to_owned();
+        return (OldValue::Kept, "is kept encrypted for a rollback".to_owned());
     }
 
     // `leaves` lists the hosts that will erase the old value.
@@ -399,5 +446,5 @@ fn describe_old_value(
         hostnames if hostnames.len() <= MAX_NAMES => format!("is erased on {}", hostnames.join(", ")),
         hostnames => format!("is erased on {} nodes", format::number(hostnames.len())),
     };
-    format!("{erasure} once every task has v{}", secrets::next_version(view, secret))
+    (OldValue::Erased, format!("{erasure} once every task has v{}", secrets::next_version(view, secret)))
 }

@@ -52,7 +52,7 @@ pub enum Phase {
     Restarting,
     Updating,
     RollingBack,
-    /// Every task runs. The tasks are being monitored, or old tasks or files are being removed.
+    /// Every task runs. The tasks are being watched, or old tasks or files are being removed.
     Running,
 }
 

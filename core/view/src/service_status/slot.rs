@@ -316,7 +316,7 @@ impl ServiceContext<'_> {
             return Some(Delay { what: problem.to_owned(), until_ms, advice: Advice::FixAndUpdate });
         }
         if self.spec.executor() == Executor::Files && ProgramHealth::parse(&task.health) == ProgramHealth::Monitored {
-            return Some(Delay::unlimited("its programs are being monitored".to_owned()));
+            return Some(Delay::unlimited("its programs are being watched".to_owned()));
         }
 
         if format::is_health_ok(&task.health) {
@@ -371,7 +371,7 @@ impl ServiceContext<'_> {
             if self.now_ms >= until_ms {
                 return SlotState::Settled;
             }
-            ("every task is running and being monitored", until_ms)
+            ("every task is running and being watched", until_ms)
         };
         let previous_failure = self.previous_failure(task, slot_tasks);
         SlotState::Waiting(Wait { phase: Phase::Running, what: what.to_owned(), until_ms, previous_failure })

@@ -94,7 +94,7 @@ impl Cluster {
 #[test]
 fn a_service_is_stable_after_its_monitor_time() {
     let cluster = Cluster::new(|_| {}).runs(1).runs(2);
-    assert_eq!(cluster.says(4_999), "running: every task is running and being monitored");
+    assert_eq!(cluster.says(4_999), "running: every task is running and being watched");
     let ServiceStatus::Waiting(wait) = cluster.verdict(10) else { panic!("it is monitored") };
     assert_eq!(wait.until_ms, CHANGED + 5_000);
     assert_eq!(cluster.verdict(5_000), ServiceStatus::Settled);

@@ -227,8 +227,7 @@ fn template_uses_removed_file(view: &ClusterView, task: &v1::Task, target: &str)
 /// Builds the passed result of `Step::File`, which says where a delivered secret file is: its path as the program sees
 /// it, its path on the host, or both.
 fn file_link(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Link {
-    let program_path =
-        if grant.target.starts_with('/') { grant.target.clone() } else { format!("/run/secrets/{}", grant.target) };
+    let program_path = secrets::program_path(grant);
     if spec.executor() == Executor::Container {
         return Link::passed(Step::File, format!("{program_path} in the container"));
     }

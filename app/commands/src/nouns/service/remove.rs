@@ -90,10 +90,10 @@ pub fn add_to_plan(services: &[v1::Service], removed_too: &[v1::Secret], view: &
         }
         let others = view.services_granted(id).filter(|user| services.iter().all(|removed| removed.id != user.id));
         let others: Vec<String> = others.map(|user| service_name(user).to_owned()).collect();
-        let users = if others.is_empty() {
-            "no other service uses it".to_owned()
-        } else {
-            format!("also used by {}", copies::abbreviated_list(&others))
+        let users = match others.len() {
+            0 => "no other service uses it".to_owned(),
+            1 | 2 => format!("also used by {}", others.join(" and ")),
+            several => format!("used by {}", count(several, "other service")),
         };
         plan.step(PlanAction::Keep, display_name(name), users);
     }
