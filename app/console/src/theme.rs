@@ -39,6 +39,8 @@ pub enum Tint {
     Good,
     Warning,
     Bad,
+    /// A field of a form that does not have the focus.
+    Field,
 }
 
 /// The colours that the terminal supports, and its background.
@@ -145,6 +147,7 @@ impl Theme {
             Tint::Good => (Tone::Good, 0x0020_402a, 0x00d5_f0da, 194),
             Tint::Warning => (Tone::Warning, 0x004a_3f17, 0x00f8_ecc2, 230),
             Tint::Bad => (Tone::Bad, 0x0054_232a, 0x00fb_d9dc, 224),
+            Tint::Field => return Style { bg: self.selected().bg, ..Style::new() },
         };
         match self.colours {
             Colours::Dark if self.has_rgb => Style::new().bg(Color::from_u32(dark_rgb)),
@@ -205,6 +208,7 @@ pub mod symbol {
     pub const RIGHT: &str = "▶";
     pub const DOWN: &str = "▼";
     pub const ARROW: &str = "→";
+    pub const FIELD_EDGES: [&str; 2] = ["▏", "▕"];
     pub const VERTICAL: &str = "│";
     /// The dashed line for a network connection that is down.
     pub const BROKEN_RULE: char = '╌';
@@ -241,8 +245,8 @@ pub mod symbol {
 }
 
 /// All symbols. The ASCII replacement of each is at the same index in `ASCII`.
-const SYMBOLS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█◇•◀▼→╌╎╯■░▒┤□";
-const ASCII: &str = "**o~x!#.=-|>||`|>^v++++++~x@_.:-=+*#o*<v>.:'#:%|=";
+const SYMBOLS: &str = "★●○◐✕▲◆·━─╸▶▌├╰│›↑↓╭╮┴┬┼✓…×↻▁▂▃▄▅▆▇█◇•◀▼→╌╎╯■░▒┤□▏▕";
+const ASCII: &str = "**o~x!#.=-|>||`|>^v++++++~x@_.:-=+*#o*<v>.:'#:%|=[]";
 
 /// Replaces the symbols in a frame with ASCII characters, for a terminal that can show nothing else.
 pub fn to_ascii(frame: &mut Buffer) {

@@ -57,7 +57,7 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
         Action::Open | Action::Mark if is_fold => true,
         Action::Next | Action::Previous => lists::on_current_screen(model).filter(|list| list.is_focusable).count() > 1,
         Action::Open | Action::Details | Action::Mark | Action::EditSecret | Action::Edit | Action::Test => has_target,
-        Action::Logs => row.service.is_some() && model.focused_list() != ListId::Logs,
+        Action::Logs => selection::service_with_logs(model, row).is_some() && model.focused_list() != ListId::Logs,
         Action::Why => selection::can_explain(model),
         Action::ShowHistory => selection::history_filter(model).is_some(),
         Action::Copy => selection::fix(model).is_some() || selection::name(model).is_some(),
@@ -67,8 +67,7 @@ fn applies(model: &Model, row: &Selection<'_>, binding: &Binding) -> bool {
         Action::UsedBy | Action::WhoCanRead => row.secret.is_some(),
         Action::NextTab | Action::PreviousTab => model.screen().list_tabs(view).len() > 1,
         Action::Plan | Action::Undo => !model.staged.is_empty(),
-        // The keys that start a demo or a lesson are offered only while the user's own cluster is still empty.
-        Action::Start(_) => model.is_first_visit(),
+        Action::Start(_) => model.offers_demo(),
         Action::ShowUnlockKey => keys::is_autolock_on(view) || Capabilities::of(view).always_has_unlock_key,
         Action::SortByName | Action::SortByAge | Action::SortByColumn | Action::ReverseOrder | Action::Columns => {
             lists::titles(model, model.focused_list()).len() > 1
@@ -173,6 +172,7 @@ fn operation_label(state: &OperationPage, action: Action, is_typing: bool) -> Op
     let form = &state.page.form;
     let asks_for_name = state.name_to_confirm().is_some();
     let plan_verb = match &state.plan {
+        Some(_) if state.operation.is_ok() && state.page.has_own_wording => Some(state.page.verb),
         Some(page_plan) if state.operation.is_ok() => Some(page_plan.plan.verb),
         _ => None,
     };
@@ -184,14 +184,15 @@ fn operation_label(state: &OperationPage, action: Action, is_typing: bool) -> Op
 
         Action::Accept if asks_for_name && state.is_refused() => Some("check again"),
         Action::Accept if asks_for_name => Some(plan_verb.unwrap_or("run it")),
-        Action::Accept if is_typing => Some("continue"),
+        Action::Accept if form.focused_list().is_some() => Some("choose"),
+        Action::Accept if is_typing || (form.focused_field().is_some() && state.operation.is_err()) => Some("continue"),
 
         Action::Run if state.is_refused() => Some("check again"),
         Action::Run if needs_more_input(state) => Some(NO_LABEL),
         Action::Run => Some(plan_verb.unwrap_or(NO_LABEL)),
 
         // On a choice with an option that starts with `c`, that key jumps to the option instead of copying.
-        Action::Copy if !state.has_command_line() || form.searches_with_letter('c') => Some(NO_LABEL),
+        Action::Copy if !state.has_command_line() || form.searches_with_letter('c', false) => Some(NO_LABEL),
         _ => None,
     }
 }

@@ -183,15 +183,17 @@ impl SampleService {
     /// Returns a shell script that rereads its secret files regularly, like a program that opens new connections. It
     /// prints a line for each new value, and fails if a file is missing. SIGHUP makes it read at once. The files are in
     /// `/run/secrets` if the task has its own mount namespace, and otherwise in `WARDROOM_SECRETS_DIR`.
+    ///
+    /// The shell opens the files itself and leaves no child behind, which proves that it has dropped an old value.
     fn script(&self) -> String {
         // Each grant ends with `target=FILE`.
         let targets: Vec<&str> = self.grants.iter().filter_map(|grant| grant.rsplit('=').next()).collect();
         [
             "dir=\"${WARDROOM_SECRETS_DIR:-/run/secrets}\"; trap : HUP; while :; do now=;",
             &format!("for file in {}; do", targets.join(" ")),
-            "[ -r \"$dir/$file\" ] || exit 1; set -- $(cksum < \"$dir/$file\"); now=\"$now $file:$1\";",
+            "[ -r \"$dir/$file\" ] || exit 1; { set -- $(cksum); } < \"$dir/$file\"; now=\"$now $file:$1\";",
             "case \"$seen \" in *\" $file:$1 \"*) ;; *) echo \"$file: reads a value of $2 bytes\" ;; esac;",
-            "done; seen=$now; sleep 5 & wait $!; done",
+            "done; seen=$now; sleep 5 & wait $! || kill $!; done",
         ]
         .join(" ")
     }

@@ -17,6 +17,8 @@ pub const NO_ROW: usize = usize::MAX;
 pub struct Geometry {
     pub viewports: BTreeMap<ListId, Viewport>,
     pub machines: Vec<MachineArea>,
+    /// The lines of the map that belong to a task, each with the task's id.
+    pub tasks: Vec<(Rect, String)>,
     /// The area of each tab's name, and the screen that a click on it opens.
     pub tabs: Vec<(Rect, ScreenId)>,
     /// The number of lines that fit in the open text viewer, such as the help or the manual.

@@ -80,6 +80,11 @@ impl LessonState {
 }
 
 impl Model {
+    /// Whether a lesson is pressing keys to show its solution.
+    pub fn is_demonstrating(&self) -> bool {
+        self.lesson_state.as_ref().is_some_and(|state| !state.pending_keys.is_empty())
+    }
+
     /// The lesson, unless the user has hidden it.
     pub fn visible_lesson(&self) -> Option<&LessonState> {
         let lesson_state = self.lesson_state.as_deref()?;

@@ -3,6 +3,7 @@
 
 pub mod activity;
 pub mod filter;
+pub mod first_steps;
 mod followed;
 pub mod geometry;
 pub mod key_cache;
@@ -189,6 +190,7 @@ pub struct Model {
     /// Where the last frame has drawn the names of tabs.
     pub tab_areas: Vec<(Rect, ScreenId)>,
     pub machine_areas: Vec<map::MachineArea>,
+    pub task_areas: Vec<(Rect, String)>,
     pub motions: motion::Motions,
     pub rebuild: Rebuild,
     /// The titles of the columns that the user has hidden.
@@ -239,6 +241,10 @@ pub struct Model {
     pub dirty: Dirty,
     /// Whether the user has pressed a key or used the mouse since the start.
     pub has_had_input: bool,
+    /// Whether the cluster had no service when its data first arrived.
+    pub has_started_empty: Option<bool>,
+    /// The id of the secret that the user has changed last. The lists of secrets open on it.
+    pub last_subject: Option<String>,
     /// Whether the last key was ctrl-c, so that another ctrl-c quits.
     pub quit_armed: bool,
     /// Keys are ignored until this time. If a paste seems to have ended early, its remainder arrives as key presses,
@@ -306,11 +312,6 @@ impl Model {
 
     pub fn is_read_only(&self) -> bool {
         self.access != Access::ReadWrite || self.is_viewer()
-    }
-
-    /// Whether this is the user's own cluster, and nothing is in it yet.
-    pub fn is_first_visit(&self) -> bool {
-        self.options.offers_demo && self.cluster.secret_count() == 0 && self.cluster.services.is_empty()
     }
 
     pub fn screen(&self) -> &ScreenId {

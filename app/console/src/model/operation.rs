@@ -240,7 +240,7 @@ impl OperationPage {
     /// exception is the key that runs the change (`is_run_key`), because users press it out of habit.
     pub fn takes_letter(&self, letter: char, is_run_key: bool) -> bool {
         let form = &self.page.form;
-        self.takes_text() || form.searches_with_letter(letter) || (form.awaits_value_below() && !is_run_key)
+        self.takes_text() || form.searches_with_letter(letter, is_run_key) || (form.awaits_value_below() && !is_run_key)
     }
 
     /// Erases the secret values that were typed into the form.

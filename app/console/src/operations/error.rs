@@ -72,8 +72,10 @@ pub enum PageError {
     NotRotating { secret: String },
     #[error("{secret} has no unconfirmed copy to write off")]
     NoUnconfirmedCopy { secret: String },
-    #[error("a grant needs a secret and a service: create them first")]
-    NothingToGrant,
+    #[error("there is no secret to grant yet: press 4, then n, to create one")]
+    NoSecretYet,
+    #[error("there is no service yet: press 5 to create one")]
+    NoServiceYet,
 }
 
 /// Why the input of a page is not a valid operation. The page shows this error instead of a plan.
@@ -149,6 +151,16 @@ pub enum EditError {
     NewSecret(String),
     #[error("the text must define exactly one service, named {service}")]
     OtherServices { service: String },
+}
+
+/// Rewords advice about options for a user who has filled in a form, which has fields for them.
+pub fn in_form_words(text: &str) -> String {
+    const WORDS: [(&str, &str); 3] = [
+        ("omit --erase-old", "set Old value to \"keep it\""),
+        ("use --generate N for a random value", "choose \"random\" as the value"),
+        ("what --trim removes", "whitespace or encoding"),
+    ];
+    WORDS.into_iter().fold(text.to_owned(), |text, (option, field)| text.replace(option, field))
 }
 
 /// The first paragraph of the parser's error as one line, without the word `error`.

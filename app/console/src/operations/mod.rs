@@ -20,7 +20,6 @@ mod page;
 mod plan;
 mod selected;
 mod subject;
-mod versions;
 
 pub use call::{Call, Response};
 pub use catalog::OperationId;
@@ -29,11 +28,11 @@ pub use catalog::edit_service::EditedService;
 pub use catalog::grant_secret::{GrantCell, GrantEdit};
 pub use created::row_key;
 pub use error::{
-    EditError, LookupError, OperationError, PageError, format_cluster_error, format_error_line, usage_line,
+    EditError, LookupError, OperationError, PageError, format_cluster_error, format_error_line, in_form_words,
+    usage_line,
 };
 pub use job::{Job, Operation, Request, parse_command_line};
 pub use page::{ConsoleChange, Origin, Page};
 pub use plan::CombinedPlan;
 pub use selected::Selected;
 pub use subject::Subject;
-pub use versions::VersionChange;

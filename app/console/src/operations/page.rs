@@ -10,7 +10,7 @@ use wardroom_commands::command::Command;
 use wardroom_commands::nouns::grammar::COMMANDS;
 use zeroize::Zeroizing;
 
-use super::form::{FieldRef, Form, FormError, Hidden, hidden, line};
+use super::form::{FieldRef, Form, FormError, Hidden, Objects, hidden, line};
 use super::{EditedConfig, EditedService};
 use super::{OperationId, Subject};
 use crate::input::SecretInput;
@@ -69,7 +69,10 @@ pub struct Page {
     pub has_slow_plan: bool,
     /// The label of the key that confirms the change, such as `search`. A plan's own verb takes precedence.
     pub verb: &'static str,
-    object_count: usize,
+    /// Whether the page's title and verb take precedence after all, because it does one specific thing with a general
+    /// command.
+    pub has_own_wording: bool,
+    count_objects: Box<dyn Fn(&Form) -> usize>,
     build_command_line: Compose,
 }
 
@@ -85,6 +88,21 @@ impl Page {
         objects: Vec<T>,
         compose: impl Fn(&Form, &T) -> Vec<String> + 'static,
     ) -> Self {
+        let count = objects.len();
+        Self::with_lines(form, Box::new(move |_| count), Box::new(move |form, index| compose(form, &objects[index])))
+    }
+
+    /// A page with one command line for each object that the user chooses in the field `chosen`, which is required.
+    pub fn for_each_chosen(
+        form: Form,
+        chosen: FieldRef<Objects>,
+        compose: impl Fn(&Form, &str) -> Vec<String> + 'static,
+    ) -> Self {
+        let compose = move |form: &Form, index| compose(form, chosen.names(form).into_iter().nth(index).unwrap_or(""));
+        Self::with_lines(form, Box::new(move |form| chosen.names(form).len().max(1)), Box::new(compose))
+    }
+
+    fn with_lines(form: Form, count_objects: Box<dyn Fn(&Form) -> usize>, build_command_line: Compose) -> Self {
         Self {
             form,
             console_change: None,
@@ -97,8 +115,9 @@ impl Page {
             subjects: Vec::new(),
             has_slow_plan: false,
             verb: "run it",
-            object_count: objects.len(),
-            build_command_line: Box::new(move |form, index| compose(form, &objects[index])),
+            has_own_wording: false,
+            count_objects,
+            build_command_line,
         }
     }
 
@@ -163,6 +182,11 @@ impl Page {
 
     pub fn with_verb(self, verb: &'static str) -> Self {
         Self { verb, ..self }
+    }
+
+    /// Sets a title and a verb that the plan does not replace.
+    pub fn with_own_wording(self, title: String, verb: &'static str) -> Self {
+        Self { has_own_wording: true, ..self.titled(title).with_verb(verb) }
     }
 
     /// Returns the first of the page's objects that has been changed or removed since the page was opened.
@@ -255,7 +279,9 @@ impl Page {
             None => command_title(&(self.build_command_line)(&self.form, 0)),
         };
         match self.subjects.as_slice() {
-            [subject] if !title.contains(subject.name()) => format!("{title}: {}", subject.name()),
+            [subject] if !self.has_own_wording && !title.contains(subject.name()) => {
+                format!("{title}: {}", subject.name())
+            }
             _ => title.to_owned(),
         }
     }
@@ -273,7 +299,7 @@ impl Page {
 
     /// Returns the commands that the form currently describes, one per object, as arguments without the program's name.
     pub fn command_lines(&self) -> Vec<Vec<String>> {
-        (0..self.object_count).map(|index| (self.build_command_line)(&self.form, index)).collect()
+        (0..(self.count_objects)(&self.form)).map(|index| (self.build_command_line)(&self.form, index)).collect()
     }
 
     /// The command lines for a shell, without the options that select the cluster.
@@ -283,7 +309,8 @@ impl Page {
 
     /// Like [`Self::shell_commands`], but lazy, because the screen needs only the first line and the number of lines.
     pub fn shell_lines(&self) -> impl ExactSizeIterator<Item = String> {
-        (0..self.object_count).map(move |index| shell_command(&(self.build_command_line)(&self.form, index)))
+        (0..(self.count_objects)(&self.form))
+            .map(move |index| shell_command(&(self.build_command_line)(&self.form, index)))
     }
 }
 

@@ -6,8 +6,8 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Kind, PlanAction};
 use wardroom_commands::output::{Basis, NoteLevel, Plan, Stage, Transcript};
 
+use super::Operation;
 use super::error::format_cluster_error;
-use super::{Operation, VersionChange};
 
 #[derive(Debug)]
 pub struct CombinedPlan {
@@ -17,7 +17,6 @@ pub struct CombinedPlan {
     pub stage_after_confirmation: Stage,
     /// The indexes of the requests that could not be planned. They are skipped when the operation runs.
     pub skipped_requests: BTreeSet<usize>,
-    pub versions: Option<VersionChange>,
 }
 
 impl CombinedPlan {
@@ -74,8 +73,7 @@ impl CombinedPlan {
             plan.warn(note.text);
         }
 
-        let versions = VersionChange::from_plan(&plan, view);
-        Self { plan, stage_after_confirmation, skipped_requests, versions }
+        Self { plan, stage_after_confirmation, skipped_requests }
     }
 
     /// Creates a placeholder plan for a command that does not support planning. It only shows the command's help text.
@@ -83,7 +81,7 @@ impl CombinedPlan {
         let mut plan = Plan::new(title, verb, "");
         plan.step(PlanAction::Unspecified, operation.command.path(), operation.command.help);
         plan.lacks_value = operation.reads_input;
-        Self { plan, stage_after_confirmation: Stage::Run(None), skipped_requests: BTreeSet::new(), versions: None }
+        Self { plan, stage_after_confirmation: Stage::Run(None), skipped_requests: BTreeSet::new() }
     }
 
     /// The name that the user types to confirm the change. For a version of a secret, such as `db@2`, that is the

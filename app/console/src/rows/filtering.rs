@@ -3,8 +3,8 @@
 
 use std::collections::BTreeSet;
 
-use super::{Row, Table, lists};
-use crate::model::{FOLDED_ROWS_KEY, Fields, Folded, List, ListId, Model};
+use super::{Row, Table, by_stack, lists};
+use crate::model::{FOLDED_ROWS_KEY, Fields, Folded, List, ListId, Model, group_name};
 
 /// Rebuilds the rows of the list from its filter and sort order. While the user is typing a filter, the search may stop
 /// after `max_rows` matches. At other times, `max_rows` is `usize::MAX`.
@@ -81,7 +81,13 @@ fn search_rows(
 fn fold_rows(model: &Model, table: &Table<'_>, rows: Vec<Row<'_>>, list: &mut List) -> Vec<String> {
     let (foldable, current): (Vec<_>, Vec<_>) =
         rows.into_iter().partition(|row| row.is_foldable && !model.problems_only);
-    let mut keys: Vec<String> = current.into_iter().map(|row| row.key.into_owned()).collect();
+    let mut keys: Vec<String>;
+    if table.by_stack.is_some() && list.sort.is_none() && !model.problems_only {
+        keys = by_stack::keys(table, current, list);
+        list.folds = keys.iter().filter(|key| group_name(key).is_some()).map(|key| (key.clone(), Vec::new())).collect();
+    } else {
+        keys = current.into_iter().map(|row| row.key.into_owned()).collect();
+    }
     if foldable.is_empty() {
         list.folded_rows = None;
         return keys;

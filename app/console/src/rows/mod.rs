@@ -5,6 +5,7 @@
 //! model or draws. The header of `lists/mod.rs` says how to add a list.
 
 pub mod binding;
+pub mod by_stack;
 mod cell;
 mod description;
 pub mod details;

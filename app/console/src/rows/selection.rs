@@ -88,6 +88,14 @@ pub fn service(model: &Model) -> Option<&Service> {
     current(model).service
 }
 
+/// Returns the service whose logs belong to a row: its own, or the only one that reads its secret.
+pub fn service_with_logs<'a>(model: &'a Model, row: &Selection<'a>) -> Option<&'a Service> {
+    row.service.or_else(|| {
+        let mut readers = model.cluster.services_granted(&row.secret?.id);
+        readers.next().filter(|_| readers.next().is_none())
+    })
+}
+
 /// Returns the details of the selected row, or `None` if the list is empty or has no details.
 pub fn details(model: &Model) -> Option<Details> {
     model.selected(model.focused_list())?;

@@ -7,6 +7,7 @@ use std::rc::Rc;
 
 use wardroom_view::order::natural_order;
 
+use super::by_stack::ByStack;
 use super::{Cell, SortKey};
 use crate::model::filter::matches_pattern;
 use crate::model::{Fields, Sort, SortOrder, group_name};
@@ -134,6 +135,7 @@ pub struct Table<'a> {
     /// Returns the heading above a row's group. Headings are drawn only while the list is in its default order.
     group: Option<GroupFn<'a>>,
     pub tree: Option<Tree<'a>>,
+    pub by_stack: Option<ByStack<'a>>,
     /// If this is set, the last column wraps instead of being cut. The value is the width of the columns before it.
     pub wraps_after: Option<u16>,
 }
@@ -156,6 +158,7 @@ impl<'a> Table<'a> {
             is_linked: false,
             group: None,
             tree: None,
+            by_stack: None,
             wraps_after: None,
         }
     }
@@ -275,6 +278,10 @@ impl<'a> Table<'a> {
     /// group, and `column` is the title of the column that would otherwise name that group.
     pub fn with_tree(self, column: &'static str, parent: impl Fn(&str) -> Option<String> + 'a) -> Self {
         Self { tree: Some(Tree { column, parent: Box::new(parent) }), ..self }
+    }
+
+    pub fn with_stacks(self, by_stack: ByStack<'a>) -> Self {
+        Self { by_stack: Some(by_stack), ..self }
     }
 
     /// Wraps the last column instead of cutting it. `width` is the width of the columns before it.

@@ -6,7 +6,7 @@ use wardroom_view::attention::{CheckResult, Severity};
 use wardroom_view::format;
 
 use super::Canvas;
-use super::parts::layout::{Height, MARGIN, TITLE_HEIGHT, split_by_heights, wrap_width};
+use super::parts::layout::{Height, TITLE_HEIGHT, split_by_heights, wrap_width};
 use super::parts::{details, list};
 use crate::model::{ListId, Model};
 use crate::rows::lists::monitoring::checks;
@@ -20,7 +20,6 @@ const MIN_HEIGHT_FOR_PREVIEW: u16 = 26;
 /// With fewer lines than this, the screen shows only the findings and the due dates, and omits how to fix the selected
 /// finding.
 const MIN_HEIGHT_FOR_FIX: u16 = 14;
-const MIN_HEIGHT_FOR_PASSED_CHECKS: u16 = 6;
 
 pub fn draw(canvas: &mut Canvas<'_>, mut area: Rect, model: &Model) {
     // Leave space at the bottom, where the caller draws the preview of the selected due date.
@@ -71,33 +70,5 @@ fn findings_summary(model: &Model) -> Text {
         dim(findings)
     } else {
         dim(format!("{findings}, {}", format::count(advice_count, "recommendation")))
-    }
-}
-
-/// Lists as many of the passed health checks as fit, in several columns. Draws nothing if the user has expanded the
-/// passed checks in the main list, because they would then appear twice.
-pub fn draw_passed_checks(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    // The passed checks are at the end of the checklist.
-    let mut goals = Vec::new();
-    for entry in model.screen_cache.checklist.iter().rev() {
-        let CheckResult::Passed(check) = entry else { break };
-        goals.push(good(symbol::GOOD) + dim(format!(" {}", check.goal())));
-    }
-    goals.reverse();
-    let Some(widest_goal) = goals.iter().map(Text::width).max() else { return };
-    if area.height < MIN_HEIGHT_FOR_PASSED_CHECKS
-        || model.list(ListId::Checks).is_some_and(|list| list.shows_folded_rows)
-    {
-        return;
-    }
-
-    let column_width = to_u16(widest_goal) + 2 * MARGIN;
-    let column_count = usize::from(area.width / column_width).max(1);
-    let goals_per_column = goals.len().div_ceil(column_count).min(usize::from(area.height - TITLE_HEIGHT));
-    let visible_count = goals.len().min(goals_per_column * column_count);
-    let inner = canvas.section(area, "Passed checks", dim(format!("{visible_count} of {}", goals.len())));
-    for (index, column) in goals.chunks(goals_per_column).take(column_count).enumerate() {
-        let x = inner.x + to_u16(index) * column_width;
-        canvas.lines(Rect { x, width: column_width.min(inner.width), ..inner }, column.to_vec());
     }
 }

@@ -32,9 +32,9 @@ use crate::model::geometry::Geometry;
 use crate::model::size::{MIN_TERMINAL_SIZE, WIDEST, lists_width};
 use crate::model::{Link, Model, Overlay, ScreenId};
 use crate::theme::{Theme, Tone, to_ascii};
-use crate::widgets;
+use crate::widgets::{self, below, to_u16};
 pub use parts::frame::{key_at, tab_at};
-use parts::layout::{blank_line_if, split_columns};
+use parts::layout::{BLANK_LINE, TITLE_HEIGHT, blank_line_if, split_columns};
 use parts::{frame, list};
 
 type Canvas<'a> = widgets::Canvas<'a, Geometry>;
@@ -97,9 +97,15 @@ fn draw_console(canvas: &mut Canvas<'_>, model: &Model) {
 /// Draws what is between the header and the footer: the unlock screen, an overlay, an operation or the current screen.
 fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     match &model.overlay {
-        Some(Overlay::Page(page)) => overlay::draw_text_page(canvas, area, page),
+        Some(Overlay::Page(page)) => {
+            let area = cover_screen(canvas, area, model, page.lines.len());
+            overlay::draw_text_page(canvas, area, page);
+        }
         Some(Overlay::Reveal(reveal)) => overlay::draw_reveal(canvas, area, model, reveal),
-        Some(Overlay::Menu(selected)) => overlay::draw_menu(canvas, area, model, *selected),
+        Some(Overlay::Menu(selected)) => {
+            let area = cover_screen(canvas, area, model, overlay::menu_height(model));
+            overlay::draw_menu(canvas, area, model, *selected);
+        }
         Some(Overlay::Columns(columns)) => overlay::draw_column_picker(canvas, area, model, columns),
         // A command or a filter is typed on a line at the bottom, so the screen behind it is still drawn.
         None | Some(Overlay::Command(_) | Overlay::Filter(..)) => {
@@ -112,6 +118,23 @@ fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
             }
         }
     }
+}
+
+/// Returns the area for an overlay with a title and this many lines. It covers the lower part of the screen, and what
+/// fits of the screen stays in view above it, dimmed.
+fn cover_screen(canvas: &mut Canvas<'_>, area: Rect, model: &Model, line_count: usize) -> Rect {
+    const MIN_VISIBLE_HEIGHT: u16 = 4;
+
+    let visible_height = area.height.saturating_sub(to_u16(line_count).saturating_add(TITLE_HEIGHT + BLANK_LINE));
+    if visible_height < MIN_VISIBLE_HEIGHT || model.lock.is_some() {
+        return area;
+    }
+    canvas.set_faded(true);
+    draw_screen(canvas, area, model);
+    canvas.set_faded(false);
+    canvas.cursor = None;
+    canvas.clear(below(area, visible_height));
+    below(area, visible_height + BLANK_LINE)
 }
 
 /// Draws the current screen, and the preview of its selected row if there is space for one.

@@ -49,6 +49,11 @@ pub fn draw_text_page(canvas: &mut Canvas<'_>, area: Rect, page: &TextPage) {
     }
 }
 
+/// The number of lines that the menu needs below its title.
+pub fn menu_height(model: &Model) -> usize {
+    keymap::menu(model).len() + usize::from(COMMON_KEYS_HEIGHT)
+}
+
 /// Draws the menu of all actions for the selected row. `selected` is the index of the selected action.
 pub fn draw_menu(canvas: &mut Canvas<'_>, area: Rect, model: &Model, selected: usize) {
     let title = match selection::name(model) {

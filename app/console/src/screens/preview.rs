@@ -3,11 +3,10 @@
 use ratatui::layout::Rect;
 
 use super::parts::details;
-use super::parts::layout::{blank_line_if, free_space};
-use super::{Canvas, health, nodes, secret, service};
+use super::parts::layout::free_space;
+use super::{Canvas, nodes, secret, service};
 use crate::model::{ListId, Model, ScreenId};
 use crate::rows::selection;
-use crate::widgets::below;
 
 /// The minimum height for a preview of the selected row. With fewer lines, little more than its title would fit.
 pub const MIN_HEIGHT: u16 = 4;
@@ -50,11 +49,6 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     // The Health screen has already drawn the details of the selected finding, directly below its list.
     if model.focused_list() != ListId::Checks {
         draw_selected_row(canvas, area, model);
-    }
-    if *model.screen() == ScreenId::Checks {
-        let free_area = canvas.unused_area(area);
-        let is_below_preview = free_area != area;
-        health::draw_passed_checks(canvas, below(free_area, blank_line_if(is_below_preview)), model);
     }
 }
 

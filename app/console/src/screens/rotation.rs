@@ -255,7 +255,7 @@ pub fn service_state(model: &Model, rotation: &Rotation, service: &RotationProgr
     } else if updated == total && has_passed_monitor_time {
         good(symbol::GOOD) + plain(format!(" every task has v{to}"))
     } else if updated == total {
-        accent(symbol::UNDER_WAY) + plain(" is being monitored")
+        accent(symbol::UNDER_WAY) + plain(" is being watched")
     } else if active_tasks.any(Task::is_syncing) {
         accent(symbol::UNDER_WAY) + plain(" is syncing")
     } else if updated > 0 || service.verified > 0 {

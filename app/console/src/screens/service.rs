@@ -20,8 +20,7 @@ use crate::model::size::{WIDEST, lists_width};
 use crate::model::{ListId, Model};
 use crate::rows::details::Details;
 use crate::rows::lists;
-use crate::rows::lists::services::service::{grants_table, image_name, status_text, tasks_table};
-use crate::rows::lists::services::tasks::{recent_period, time_line_width};
+use crate::rows::lists::services::service::{grants_table, image_name, status_text, tasks_table, time_lines};
 use crate::rows::{Table, selection};
 use crate::theme::Tone;
 use crate::widgets::{SafeText, Text, below, dim, plain, table};
@@ -96,7 +95,7 @@ fn is_about_service(record: &AuditRecord, service_name: &str) -> bool {
 
 /// Draws the tasks of a stack, and its secrets beside or below them.
 fn draw_stack(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, stack: &Stack) {
-    let tasks = lists::services::tasks::table(model, |task| stack.services.contains(&task.service_id));
+    let tasks = lists::services::tasks::table(model, |task| stack.services.contains(&task.service_id), None);
     let active_task_ids = list::current_row_keys(&tasks);
     let is_side_by_side = area.width >= WIDEST;
     let [left, right] = split_columns(area, if is_side_by_side { area.width * 2 / 5 } else { area.width });
@@ -142,7 +141,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
         ],
     );
     list::draw(canvas, tasks_area, model, ListId::ServiceTasks, "Tasks", Text::default());
-    axis::draw_over_heading(canvas, tasks_area, ListId::ServiceTasks, &recent_period(model));
+    axis::draw_over_heading(canvas, tasks_area, ListId::ServiceTasks, &time_lines(model, id, area.width).period);
     logs::draw_failure_output(canvas, output_area, model);
     list::draw(canvas, secrets_area, model, ListId::ServiceGrants, "Secrets", Text::default());
     swarm::draw(canvas, swarm_area, &swarm_rows);
@@ -190,8 +189,8 @@ fn draw_tasks(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Serv
     let title = format::service_name(service);
     let (free_area, column_layout) = list::draw_static_with_layout(canvas, area, title, summary(model, service), table);
     if let Some(time_line) = column_layout.time_line {
-        let axis_columns = time_line.start..time_line.start + time_line_width(model, area.width);
-        axis::draw(canvas, axis_columns, area.y + TITLE_HEIGHT, &recent_period(model));
+        let lines = time_lines(model, &service.id, area.width);
+        axis::draw(canvas, time_line.start..time_line.start + lines.width, area.y + TITLE_HEIGHT, &lines.period);
     }
     free_area
 }

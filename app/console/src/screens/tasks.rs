@@ -15,7 +15,7 @@ use super::{Canvas, logs};
 use crate::model::activity::Event;
 use crate::model::{ListId, Model};
 use crate::rows::lists::monitoring::audit;
-use crate::rows::lists::services::tasks::{event_bars, file_read_state, file_state, recent_period, task_status};
+use crate::rows::lists::services::tasks::{TimeLines, event_bars, file_read_state, file_state, task_status};
 use crate::rows::{Row, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, below, dim, key, plain, strong};
@@ -40,7 +40,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         accent(symbol::GOOD) + dim(" file delivered   ") + bad(symbol::BAD) + dim(" failed")
     };
     list::draw(canvas, tasks_area, model, ListId::Tasks, "Tasks", legend);
-    axis::draw_over_heading(canvas, tasks_area, ListId::Tasks, &recent_period(model));
+    let time_lines = TimeLines::new(model, model.cluster.services.values(), area.width);
+    axis::draw_over_heading(canvas, tasks_area, ListId::Tasks, &time_lines.period);
 }
 
 /// Draws the preview of a task: its state, its problem if it has one, and a small tree of its secret files. Returns the

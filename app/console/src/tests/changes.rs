@@ -33,7 +33,8 @@ fn a_leaked_password_is_rotated_in_four_keys() {
     assert_eq!(play.confirmed(), ["secret rotate pay_tls_key --generate 32 --erase-old"]);
     assert!(matches!(&play.last_job().1.stage, Stage::Run(Some(basis)) if basis.leader == "b1"));
     play.succeed(rotated());
-    assert_eq!(*play.model.screen(), ScreenId::Secret("s-pay_tls_key".into()));
+    assert_eq!(*play.model.screen(), ScreenId::Secrets);
+    assert_eq!(play.model.selected(crate::model::ListId::Secrets), Some("s-pay_tls_key"));
     assert!(play.model.operation.is_none());
 }
 
@@ -119,7 +120,7 @@ fn a_failure_is_shown_on_the_page() {
     play.shows("no quorum");
     play.keys("y");
     play.succeed(Outcome::Accepted(0, Change::Service { id: "v-api".into(), earlier_update: None }));
-    assert_eq!(*play.model.screen(), ScreenId::Service("v-api".into()));
+    assert_eq!(*play.model.screen(), ScreenId::Services);
     play.keys("y");
     assert!(play.model.overlay.is_none(), "the key pressed twice hides no progress");
 }
@@ -264,7 +265,7 @@ fn marked_rows_are_changed_together() {
     play.shows("2 marked");
     play.keys("r");
     play.shows("and 1 more");
-    play.shows("erase each old value once every task has the new one");
+    play.shows("each get a new value, and the old value is erased");
     play.keys("y");
     let lines = play.confirmed();
     assert!(
@@ -448,16 +449,35 @@ fn a_digit_leaves_a_page_whose_change_is_running() {
 #[test]
 fn a_plan_says_in_sentences_what_happens_to_each_service() {
     let mut play = on(ScreenId::Secrets);
-    play.act("rotate");
-    play.shows("api     3 tasks   get the new file");
+    play.act("rotate").shows("* no problem found");
+    play.keys("<pgdn>").shows("api     3 tasks   get the new file");
     play.shows("batch   1 task    restarts with the new file");
-    play.shows("* no problem found");
     let failed = play.model.cluster.tasks.get_mut("t-batch.1").unwrap();
     failed.state = wardroom_api::v1::TaskState::Failed.into();
     failed.error = "exit code 1".into();
     play.keys("<esc>r");
     play.shows("! v4 is kept until batch is running");
     play.shows("batch   0 of 1 running   ! is already failing: exit code 1");
+}
+
+#[test]
+fn after_a_grant_the_next_key_still_acts_on_the_secret() {
+    for screen in [ScreenId::Cluster, ScreenId::Secrets] {
+        let mut play = on(screen.clone());
+        play.select("pay_tls_key").keys("aworker<enter>").confirm();
+        assert_eq!(play.confirmed(), ["service update --secret-add pay_tls_key worker"]);
+        play.succeed(Outcome::Accepted(0, Change::Service { id: "v-worker".into(), earlier_update: None }));
+        assert_eq!(*play.model.screen(), screen);
+        play.keys("r").shows("secret rotate pay_tls_key");
+    }
+}
+
+#[test]
+fn a_refusal_in_a_form_names_the_field_instead_of_the_option() {
+    let mut play = on(ScreenId::Secrets);
+    play.select("pay_tls_key").act("rotate").confirm();
+    play.fail(CallError::Unavailable("replace them, or omit --erase-old".into())).shows("Old value to");
+    play.hides("omit");
 }
 
 #[test]
@@ -470,11 +490,11 @@ fn a_rotation_that_is_started_on_the_map_stays_there() {
 #[test]
 fn access_never_replaces_a_grant_that_the_page_has_not_shown() {
     let mut play = on(ScreenId::Secrets);
-    play.act("access").shows("Service: choose one");
-    for _service in 0..play.model.cluster.services.len() {
-        play.keys("<right>").shows("--secret-add");
-        play.hides("--secret-rm");
-    }
+    play.act("access").shows("Services: press enter to choose");
+    play.keys("<up><up> <down> <down> <down> <enter>").confirm();
+    let lines =
+        ["api", "batch", "edge", "worker"].map(|name| format!("service update --secret-add db_password {name}"));
+    assert_eq!(play.confirmed(), lines);
     on(ScreenId::Grants).keys("a").shows("--secret-rm db_password");
 }
 

@@ -296,7 +296,6 @@ fn without_a_receiver_or_a_backup_the_screens_say_what_to_do() {
     view.monitoring = Some(Monitoring::default());
     let mut play = showing(view, ScreenId::Alerts);
     play.shows("Where alerts can go");
-    play.shows("every manager is reachable");
     play.open(ScreenId::Backups).shows("nothing to restore");
     play.shows("n create");
 }

@@ -84,7 +84,7 @@ fn a_value_that_begins_with_y_runs_nothing_and_is_not_taken_in_part() {
 
 #[test]
 fn the_first_letter_chooses_where_a_value_comes_from() {
-    play(":secret create pw<enter><tab>f").shows("(*) from a file");
+    play(":secret create pw<enter><tab>f").shows("* from a file");
 }
 
 #[test]
@@ -110,12 +110,12 @@ fn rotate_elsewhere(play: &mut Play) {
 fn a_page_is_built_again_when_its_secret_gets_another_value() {
     for page in [":db_password<enter>r", ":secret rotate db_password<enter>"] {
         let mut play = play(page);
-        play.shows("[x] erase v4");
+        play.shows("Erase v4");
         rotate_elsewhere(&mut play);
         let index = play.model.cluster.index + 1;
         play.feed(watch_message::Body::Changes(wardroom_api::v1::Changes::default()), index).plan();
         play.shows("db_password has changed, so this page was reloaded");
-        play.shows("[ ] erase v5");
+        play.shows("Keep v5");
         assert_eq!(shell(&play), "wardroom secret rotate db_password -");
         assert_eq!(play.keys("yy").changes(), 0);
     }
@@ -126,7 +126,7 @@ fn a_rotation_does_not_run_with_the_defaults_of_an_earlier_version() {
     let mut play = rotation_of_generated_value();
     rotate_elsewhere(&mut play);
     assert_eq!(play.keys("yy").changes(), 0);
-    play.shows("[ ] erase v5");
+    play.shows("Keep v5");
 }
 
 #[test]
@@ -140,11 +140,11 @@ fn the_page_of_a_removed_secret_does_not_move_on_to_the_next_row() {
 }
 
 #[test]
-fn the_plan_of_a_rotation_draws_the_versions_before_and_after() {
+fn the_plan_of_a_rotation_shows_the_new_name_behind_the_same_file() {
     let mut play = on(ScreenId::Secrets);
-    play.select("pay_tls_key").act("rotate").shows("NOW         # v2");
-    play.shows("AFTERWARDS  o v2 destroyed    # v3");
-    play.keys("<tab><tab> ").shows("AFTERWARDS  # v2 kept    # v3");
+    play.select("pay_tls_key").act("rotate").shows("pay_tls_key_v3 ---+-> edge **  /run/secrets/pay_tls_key");
+    play.shows("Store              Deliver            Watch              Erase v2");
+    play.keys("<tab><tab> ").shows("Keep v2");
 }
 
 #[test]
@@ -183,8 +183,8 @@ fn revoking_starts_with_the_whole_secret_and_offers_its_versions() {
     play.select("pay_tls_key").act("revoke");
     play.shows("wardroom secret revoke pay_tls_key");
     play.shows("Type pay_tls_key to confirm");
-    play.shows("(*) all of pay_tls_key, used by 1 service now");
-    play.shows("( ) v2, used by 1 service now");
+    play.shows("* all of pay_tls_key, used by 1 service now");
+    play.shows("o v2, used by 1 service now");
     play.keys("<tab><right>");
     play.shows("secret prune --keep 0 pay_tls_key");
 }

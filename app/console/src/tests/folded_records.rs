@@ -25,6 +25,6 @@ fn the_automatic_rotations_of_a_day_are_one_row() {
     let mut play = empty((80, 24));
     play.show(view);
     assert_eq!(play.open(ScreenId::Audit(AuditView::People)).rows(), ["11:39:11", "11:34:11", "11:29:11"]);
-    play.shows("rotated key_4 and 2 earlier rotations");
+    play.shows("rotated key_4   > 2 more");
     assert_eq!(play.down().enter().rows().len(), 6);
 }

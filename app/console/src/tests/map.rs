@@ -285,17 +285,26 @@ fn a_value_inside_a_template_is_on_the_map() {
 }
 
 #[test]
-fn an_empty_cluster_says_what_wardroom_is_above_its_map() {
+fn an_empty_cluster_leads_through_the_first_steps() {
     let mut view = cluster();
+    let secret = view.secrets["s-smtp_key"].clone();
     view.secrets.clear();
     view.services.clear();
     view.tasks.clear();
     view.file_records.clear();
     view.rotations.clear();
-    looks("map_empty", &view, |play| play.model.options.offers_demo = true);
-    let mut play = showing((80, 24), view);
+    looks("map_empty", &view, |play| {
+        (play.model.options.offers_demo, play.model.has_started_empty) = (true, Some(true));
+    });
+    let mut play = empty((80, 24));
     play.model.options.offers_demo = true;
-    for text in ["wardroom stores secrets encrypted", "T  try the demo", "mgr-2", "wrk-1"] {
+    play.show(view.clone());
+    for text in ["> Create a secret", "wardroom stores secrets", "T demo with sample data", "mgr-2", "wrk-1"] {
         play.shows(text);
     }
+    view.secrets.insert(secret.id.clone(), secret);
+    play.show(view);
+    play.shows("> Give it to a service   a");
+    play.keys("a").confirm();
+    assert!(play.confirmed()[0].starts_with("service create --name app --replicas 2 --secret smtp_key -- sh"));
 }

@@ -135,7 +135,7 @@ fn the_keys_act_on_the_first_service_until_its_stack_is_selected() {
 fn an_import_is_one_row_until_it_is_opened() {
     let mut play = showing(with_import());
     let rows = play.keys("7").rows().len();
-    play.shows("prod.KEY_1999 and 1,999 more");
+    play.shows("> 1,999 more");
     assert_eq!(play.enter().rows().len(), rows + 2_000);
     assert_eq!(play.enter().rows().len(), rows);
     assert_eq!(play.filter("KEY_199").rows().len(), 11);
@@ -170,11 +170,14 @@ fn the_chart_follows_the_selected_record() {
 }
 
 #[test]
-fn a_leak_and_the_next_tab_are_hinted_at_80_columns() {
+fn the_main_keys_and_the_next_tab_are_hinted_at_80_columns() {
     for keys in ["4", "4<enter>", "5<enter><tab>"] {
         let mut play = play(keys);
-        assert!(last_line(&mut play).contains("X trace leak"), "{keys}: {}", play.screen());
+        assert!(last_line(&mut play).contains("r rotate  x re"), "{keys}: {}", play.screen());
         assert!(matches!(play.keys("X").model.screen(), ScreenId::Leak { .. }), "{keys}");
+    }
+    for keys in ["1", "4"] {
+        assert!(last_line(&mut play(keys)).contains("n new  a access  r rotate  x revoke"), "{keys}");
     }
     for keys in ["1", "4", "5"] {
         assert!(last_line(&mut play(keys)).contains("] next tab"), "{keys}");

@@ -115,15 +115,19 @@ const ENVIRONMENTS: [&str; 10] = ["dev", "eu", "preview", "prod", "qa", "sandbox
 fn environments_are_symbols_that_scroll_beside_production() {
     let view = with_environments(&ENVIRONMENTS);
     looks("environments", &view, |play| _ = play.open(ScreenId::Environments).keys("G<right>"));
-    let mut play = showing(view, ScreenId::Environments);
-    play.shows("1 missing, 1 shared value");
-    assert!(line_with(&mut play, "VARIABLE").ends_with("4 more >"));
-    for _ in ENVIRONMENTS {
+    showing(view, ScreenId::Environments).shows("1 missing, 1 shared value");
+
+    let names: Vec<String> = (10..40).map(|number| format!("preview-{number}")).collect();
+    let names: Vec<&str> = names.iter().map(String::as_str).chain(["prod"]).collect();
+    let mut play = showing(with_environments(&names), ScreenId::Environments);
+    assert!(line_with(&mut play, "VARIABLE").ends_with(" more >"));
+    for _ in names {
         play.keys("<right>").shows("PAYMENT_WEBHOOK_KEY");
     }
     let headings = line_with(&mut play, "VARIABLE");
-    assert!(headings.contains("prod") && headings.contains(" us ") && headings.contains('<'), "{headings}");
-    play.shows("us.DATABASE_URL");
+    assert!(headings.contains('<'), "{headings}");
+    play.shows("+prod");
+    play.shows("preview-39.DATABASE_URL");
     play.keys("<left>");
     assert_eq!(line_with(&mut play, "VARIABLE"), headings, "the columns stay while the selection is among them");
 }

@@ -121,7 +121,7 @@ fn a_rotation_keeps_the_length_of_a_generated_value() {
 fn a_typed_name_chooses_its_service_and_an_unknown_one_grants_nothing() {
     let mut play = with_given("db_password");
     play.keys(":db_password<enter>agateway<enter>y");
-    play.shows("Service: no option matches what you typed");
+    play.shows("Services: no option matches what you typed");
     assert_eq!(play.changes(), 0);
     play.keys("<right>edge<enter>");
     assert!(shell(&play).ends_with(" edge"), "{}", shell(&play));
@@ -261,8 +261,8 @@ fn a_value_that_is_pasted_on_random_becomes_the_value() {
 #[test]
 fn a_pasted_value_does_not_erase_a_generated_one_by_default() {
     let mut play = play(":db_password<enter>r");
-    play.shows("[x] erase v4");
-    play.paste("hunter2").shows("[ ] erase v4");
+    play.shows("Erase v4");
+    play.paste("hunter2").shows("* keep it");
     assert_eq!(shell(&play), "wardroom secret rotate db_password -");
     assert_eq!(shell(play.keys("<tab> ")), "wardroom secret rotate db_password - --erase-old");
 }

@@ -62,7 +62,7 @@ fn the_grants_are_counted_whether_they_are_shown_or_not() {
     let mut play = showing((80, 24), ScreenId::Grants);
     play.shows("73 grants: 65 of 186 secrets, 64 services");
     play.shows(" more ");
-    play.select("session_seed").shows("+4");
+    play.select("session_seed").shows("checkout x10");
     play.last_row().shows("121 not granted");
 }
 

@@ -7,7 +7,7 @@ use wardroom_commands::nouns::secret::requests::exposed_version;
 use wardroom_view::time::start_of_day;
 
 use super::operation::{self, edit, grants};
-use super::{CURRENT_VERSION, columns, command, help, logs, navigation, reveal, text_pages};
+use super::{CURRENT_VERSION, columns, command, config_text, help, logs, navigation, reveal, text_pages};
 use crate::effect::Effect;
 use crate::input::{Key, LineInput, char_key};
 use crate::keymap::{self, Action, Offer};
@@ -88,8 +88,7 @@ pub fn perform(model: &mut Model, action: Action) {
         Action::Test => test_source_or_receiver(model),
         Action::WhoCanRead => show_secret_in_matrix(model),
         Action::Checks => navigation::show(model, ScreenId::Checks),
-        // The console exits and starts a demo or a lesson, but only while the user's own cluster is still empty.
-        Action::Start(command) if model.is_first_visit() => model.effects.push(Effect::Start(command)),
+        Action::Start(command) if model.offers_demo() => model.effects.push(Effect::Start(command)),
         Action::Start(command) => {
             model.show_message(Level::Info, format!("run `wardroom {command}` in a shell to start it"));
         }
@@ -374,6 +373,7 @@ fn move_sideways(model: &mut Model, list: ListId, action: Action) {
             let environment_count = model.screen_cache.environments.names.len();
             model.list_mut(list).step_cell(step, environment_count);
         }
+        ListId::Configs => config_text::compare_with_other_version(model, step),
         ListId::Logs => logs::scroll_sideways(model, to_right),
         ListId::Audit => select_adjacent_day(model, to_right),
         _ => {

@@ -60,7 +60,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     match (&text.data, response) {
         (None, Ok(Response::Config(current))) => {
             text.data = Some(Ok(current.data));
-            request_previous_version(model);
+            compare_with_other_version(model, -1);
         }
         (None, Err(error)) => text.data = Some(Err(error_with_hint(&error))),
         (Some(Ok(current)), Ok(Response::Config(previous))) => text.difference = diff_versions(&previous, current),
@@ -69,17 +69,21 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
     }
 }
 
-/// Requests the text of the displayed config's previous version, skipping versions that the managers no longer have.
-fn request_previous_version(model: &mut Model) {
-    let Some(text) = &model.config_text else { return };
+/// Requests the text to compare the displayed config with: the next older (`step` is -1) or newer (1) version than the
+/// one that it is compared with now. Versions that the managers no longer have are skipped.
+pub fn compare_with_other_version(model: &mut Model, step: isize) {
+    let Some(text @ ConfigText { data: Some(Ok(_)), .. }) = &model.config_text else { return };
     let Some(config) = model.cluster.secrets.get(&text.id) else { return };
-    let previous_version = config
-        .versions
-        .iter()
-        .map(|version| version.number)
-        .filter(|number| *number < text.version && secrets::is_value_stored(&model.cluster, &text.id, *number))
-        .max();
-    let Some(version) = previous_version else { return };
+    let compared = text.difference.as_ref().map_or(text.version, |difference| difference.since_version);
+    let numbers = config.versions.iter().map(|version| version.number);
+    let stored =
+        numbers.filter(|number| *number < text.version && secrets::is_value_stored(&model.cluster, &text.id, *number));
+    let version = if step < 0 {
+        stored.filter(|number| *number < compared).max()
+    } else {
+        stored.filter(|number| *number > compared).min()
+    };
+    let Some(version) = version else { return };
 
     let request = ReadConfigRequest { reference: text.id.clone(), version };
     let request_id = model.call(Call::ReadConfig(request));

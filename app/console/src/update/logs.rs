@@ -259,10 +259,11 @@ pub fn select_next_hit(model: &mut Model, direction: Direction) {
 pub fn open(model: &mut Model) {
     let screen = if let Some(task) = selection::current(model).task {
         ScreenId::Logs { service: task.service_id.clone(), task: Some(task.id.clone()) }
-    } else if let Some(service) = selection::service(model) {
+    } else if let Some(service) = selection::service_with_logs(model, &selection::current(model)) {
         ScreenId::Logs { service: service.id.clone(), task: None }
     } else {
-        return model.show_message(Level::Info, "no service or task is selected: screen 5 lists the services");
+        return model
+            .show_message(Level::Info, "select a task or a service first: use the arrow keys on the map, or press 5");
     };
     super::navigation::show(model, screen);
 }

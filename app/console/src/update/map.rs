@@ -106,6 +106,25 @@ fn lies_in_direction(direction: Action, origin: Rect, other: Rect) -> bool {
     }
 }
 
+/// Selects the task that the map shows at this position, or opens it if it is selected. Returns false if there is none.
+pub fn click_task(model: &mut Model, position: Position) -> bool {
+    let Some((_, id)) = model.task_areas.iter().find(|(area, _)| area.contains(position)).cloned() else {
+        return false;
+    };
+    if model.focused_list() == ListId::MachineTasks && model.selected(ListId::MachineTasks) == Some(&id) {
+        super::actions::perform(model, Action::Open);
+        return true;
+    }
+    // The card beside the map belongs to the worker that is already selected.
+    if let Some(row) = machine_row_at(model, position) {
+        model.list_mut(ListId::Machines).select_at(row);
+    }
+    model.list_mut(ListId::MachineTasks).selected = Some(id);
+    focus(model, ListId::MachineTasks);
+    refresh_machine_tasks(model);
+    true
+}
+
 /// Finds the machine that the cluster map shows at this screen position, and returns its index in the `Machines` list.
 pub fn machine_row_at(model: &Model, position: Position) -> Option<usize> {
     let machine = model.machine_areas.iter().find(|machine| machine.drawn_area.contains(position))?;

@@ -62,6 +62,7 @@ pub fn update(model: &mut Model, now_ms: i64, msg: Msg) -> Vec<Effect> {
 pub fn store_geometry(model: &mut Model, geometry: Geometry) {
     model.tab_areas = geometry.tabs;
     model.machine_areas = geometry.machines;
+    model.task_areas = geometry.tasks;
     for (id, viewport) in geometry.viewports {
         model.list_mut(id).viewport = viewport;
     }

@@ -74,6 +74,9 @@ fn click_list(model: &mut Model, position: Position) {
         return model.request_rebuild(Rebuild::Rows);
     }
 
+    if map::click_task(model, position) {
+        return;
+    }
     let Some(ClickedRow { list, focus, row }) = row_at(model, position) else { return };
     let was_selected = model.history.current().focus == focus && model.list(list).and_then(List::position) == Some(row);
     model.history.current_mut().focus = focus;

@@ -25,7 +25,13 @@ pub fn show(model: &mut Model, screen: ScreenId) {
 
 /// Shows one of the main screens, which the keys 1 to 9 open. `index` is its position in `TABS`.
 pub fn show_main_screen(model: &mut Model, index: usize) {
-    show(model, TABS[index].screen.clone());
+    let screen = TABS[index].screen.clone();
+    let has_secrets = matches!(screen, ScreenId::Cluster | ScreenId::Secrets) && *model.screen() != screen;
+    match model.last_subject.clone().filter(|id| model.cluster.secrets.contains_key(id)) {
+        // A lesson's keys expect the usual first row.
+        Some(id) if has_secrets && model.lesson_state.is_none() => show_with_selection(model, screen, &id),
+        _ => show(model, screen),
+    }
 }
 
 /// Shows the next (`step` is 1) or the previous (-1) tab of the current screen.
@@ -197,6 +203,9 @@ pub fn select_created(model: &mut Model) {
         CreatedKind::Receiver => &[ListId::Alerts],
     };
 
+    if created.kind == CreatedKind::Secret {
+        model.last_subject = Some(key.clone());
+    }
     model.created = None;
     for list in lists {
         model.list_mut(*list).selected = Some(key.clone());

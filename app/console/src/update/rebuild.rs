@@ -22,6 +22,7 @@ pub fn rebuild_rows(model: &mut Model) {
 /// Rebuilds the cache and all lists of the current screen. If the cluster has changed, first updates the problems, the
 /// check of the audit log's hash chain, and the recorded activity.
 fn rebuild_screen(model: &mut Model) {
+    model.note_empty_start();
     if std::mem::take(&mut model.cluster_changed) {
         model.problems = summarize(visible_findings_with_index(&model.cluster, &model.states, model.now_ms));
         model.broken_record = history::verify_audit_chain(&model.cluster).err();

@@ -362,7 +362,8 @@ impl FittedTable<'_> {
             } else {
                 let text_end = canvas.text((x, y), width, self.fit_cell(index, cell, usize::from(width)));
                 // The first cell names the row, so no connecting line starts at it.
-                let links_to_next_cell = self.connects_cells && kind == RowKind::Data && index > 0 && !is_last_cell;
+                let links_to_next_cell =
+                    self.connects_cells && kind == RowKind::Data && index > 0 && !is_last_cell && cell.width() > 0;
                 if links_to_next_cell {
                     let rule_columns = text_end.saturating_add(MARGIN)..next_x.saturating_sub(MARGIN);
                     let rule = symbol::RULE.to_string().repeat(rule_columns.len());

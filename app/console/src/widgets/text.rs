@@ -136,15 +136,8 @@ fn filled_cells(part: u64, whole: u64, width: usize) -> usize {
 
 /// Returns a thin progress bar that shows `part` of `whole`.
 pub fn bar(part: u64, whole: u64, width: usize, tone: Tone) -> Text {
-    bar_with_pending(part, 0, whole, width, tone)
-}
-
-/// Returns a thin progress bar that shows `part` of `whole`, followed by dashes for the `pending` amount.
-pub fn bar_with_pending(part: u64, pending: u64, whole: u64, width: usize, tone: Tone) -> Text {
-    let solid_end = filled_cells(part, whole, width);
-    let dashes_end = filled_cells(part.saturating_add(pending), whole, width);
-    let progress = repeat(symbol::FULL, solid_end) + &repeat(symbol::BROKEN_RULE, dashes_end - solid_end);
-    styled(progress, tone) + line(repeat(symbol::EMPTY, width - dashes_end))
+    let filled = filled_cells(part, whole, width);
+    styled(repeat(symbol::FULL, filled), tone) + line(repeat(symbol::EMPTY, width - filled))
 }
 
 fn repeat(glyph: char, count: usize) -> String {
@@ -275,7 +268,6 @@ mod tests {
     fn a_bar_is_empty_only_at_zero_and_full_only_at_the_end() {
         let drawn = |part, whole, width| bar(part, whole, width, Tone::Good).to_plain_string();
         assert_eq!(drawn(5, 10, 10), "━━━━━─────");
-        assert_eq!(bar_with_pending(2, 3, 10, 10, Tone::Good).to_plain_string(), "━━╌╌╌─────");
         assert_eq!(drawn(1, 1000, 10), "━─────────");
         assert_eq!(drawn(999, 1000, 10), "━━━━━━━━━─");
         assert_eq!((drawn(0, 0, 4), drawn(9, 3, 4)), ("────".to_owned(), "━━━━".to_owned()));

@@ -5,10 +5,13 @@ use std::collections::BTreeMap;
 
 use wardroom_api::v1::{Grant, GrantChange, OnChange};
 use wardroom_api::{ClusterView, Labeled};
-use wardroom_view::format::{self, service_name};
+use wardroom_view::format::{self, service_name, stack_name};
+use wardroom_view::order::Natural;
+use wardroom_view::{Backend, Capabilities, grants};
 
+use super::{edit_config, services};
 use crate::operations::Request;
-use crate::operations::form::{Choice, FieldRef, Form, Line, NewField, choice, line, proposed_line};
+use crate::operations::form::{Choice, FieldRef, Form, Item, Line, choice, line, objects, proposed_line};
 use crate::operations::page::args;
 use crate::operations::{ConsoleChange, Operation, Page, PageError, Selected};
 
@@ -20,6 +23,7 @@ const ON_ROTATION: [(OnChange, &str); 4] = [
     (OnChange::Signal, "send a signal"),
 ];
 
+const HAS_IT: &str = "has it already";
 pub const DEFAULT_MODE: u32 = 0o444;
 /// The value of [`Grant::pinned`] for a grant that follows the secret's current version.
 const NOT_PINNED: u32 = 0;
@@ -34,14 +38,22 @@ struct FileFields {
 }
 
 impl FileFields {
-    fn add(form: &mut Form, grant: &Grant) -> Self {
-        let target = line("File", &grant.target).hint("name in /run/secrets; empty: the secret's name");
-        let target = form.add(target);
-        let mode = form.add(proposed_line("Mode", &format::mode(grant.mode)).hint("permission bits, such as 0400"));
-        let owner = form.add(proposed_line("Owner", &format!("{}:{}", grant.uid, grant.gid)).hint("uid:gid"));
+    /// Adds the fields with the settings of an existing grant. For a new grant, they are folded.
+    fn add(form: &mut Form, existing: Option<&Grant>) -> Self {
+        let default_grant = Grant { mode: DEFAULT_MODE, ..Grant::default() };
+        let grant = existing.unwrap_or(&default_grant);
+        let first_index = form.fields.len();
+        let target = form.add(line("File", &grant.target).hint("name in /run/secrets; empty: the secret's name"));
+        let mode = proposed_line("Mode", &format::mode(grant.mode)).hint("permission bits, such as 0400");
+        let mode = form.add(mode.required().with_rule(check_mode));
+        let owner = proposed_line("Owner", &format!("{}:{}", grant.uid, grant.gid)).hint("uid:gid");
+        let owner = form.add(owner.required().with_rule(check_owner));
         let on_change = form.add(choice("On rotation", ON_ROTATION).choose(&grant.on_change()));
         let signal = if grant.signal.is_empty() { "SIGHUP" } else { &grant.signal };
         let signal = form.add(proposed_line("Signal", signal).only_with(&on_change, &OnChange::Signal));
+        for field in &mut form.fields[first_index..] {
+            field.is_rare = existing.is_none();
+        }
         Self { target, mode, owner, on_change, signal }
     }
 
@@ -77,6 +89,15 @@ impl FileFields {
     }
 }
 
+fn check_mode(text: &str) -> Result<(), String> {
+    u32::from_str_radix(text, 8).map(drop).map_err(|_| "type an octal number, such as 0400".to_owned())
+}
+
+fn check_owner(text: &str) -> Result<(), String> {
+    let are_numbers = text.splitn(2, ':').all(|id| id.parse::<u32>().is_ok());
+    if are_numbers { Ok(()) } else { Err("type the numbers of a user and a group, such as 33:33".to_owned()) }
+}
+
 /// Which service and secret a grant page starts with.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Preselection {
@@ -88,8 +109,14 @@ enum Preselection {
     ProposePair,
 }
 
-/// Builds the page that grants a secret to a service.
+/// Builds the page that grants secrets to services. If there is no service yet, the page offers to start one.
 pub fn page(selected: &Selected<'_>) -> Result<Page, PageError> {
+    if let Some(secret) = selected.secret.filter(|secret| !edit_config::is_config(secret))
+        && selected.view.services.is_empty()
+        && Capabilities::of(selected.view).backend == Backend::Wardroom
+    {
+        return Ok(services::sample_page(&secret.name));
+    }
     build_page(selected, Preselection::SelectedRow)
 }
 
@@ -103,91 +130,94 @@ pub fn legacy_page(selected: &Selected<'_>) -> Result<Page, PageError> {
 /// with that grant's settings, and the command replaces it.
 fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Page, PageError> {
     let view = selected.view;
-    let is_secret_fixed = selected.secret.is_some() && preselection == Preselection::SelectedRow;
-    let mut services: Vec<&str> = view.services.values().map(service_name).collect();
-    let mut secrets: Vec<&str> = match selected.secret {
-        Some(secret) if is_secret_fixed => vec![&secret.name],
-        _ => view.secrets.values().map(|secret| secret.name.as_str()).collect(),
-    };
-    services.sort_unstable();
-    secrets.sort_unstable();
-    let (Some(&first_service), Some(&first_secret)) = (services.first(), secrets.first()) else {
-        return Err(PageError::NothingToGrant);
-    };
-
-    // The names to preselect. An empty name means that the user has to choose.
-    let mut secret = selected.secret.map(|secret| secret.name.as_str()).unwrap_or_default();
-    let mut service = selected.service.map(service_name).unwrap_or_default();
-    if preselection == Preselection::ProposePair {
-        if service.is_empty() {
-            let without_grant = services.iter().copied().find(|name| find_grant(view, name, secret).is_none());
-            service = without_grant.unwrap_or(first_service);
-        }
-        if secret.is_empty() {
-            let without_grant = secrets.iter().copied().find(|name| find_grant(view, service, name).is_none());
-            secret = without_grant.unwrap_or(first_secret);
-        }
+    if view.secrets.is_empty() {
+        return Err(PageError::NoSecretYet);
+    } else if view.services.is_empty() {
+        return Err(PageError::NoServiceYet);
     }
+    // The names to preselect. An empty name means that the user has to choose.
+    let mut secret = selected.secret.map(|secret| secret.name.clone()).unwrap_or_default();
+    let mut service = selected.service.map(service_name).unwrap_or_default().to_owned();
+    let proposes_pair = preselection == Preselection::ProposePair;
 
     let mut form = Form::default();
-    let service_field = form.add(name_choice("Service", &services, service));
+    let mut add = |label, items: Vec<Item>, name: &mut String| {
+        let preselected = items.iter().position(|item| item.label == *name);
+        let without_grant = || items.iter().position(|item| !item.note.ends_with(HAS_IT));
+        let cursor = preselected.or_else(without_grant).unwrap_or(0);
+        if proposes_pair {
+            name.clone_from(&items[cursor].label);
+        }
+        let field = objects(label, items, cursor, preselected.is_some()).required();
+        form.add(if proposes_pair { field.single() } else { field })
+    };
+    let service_field = add("Services", service_items(view, &secret, proposes_pair), &mut service);
     // If the selected row determines the secret, the title names it, and the form needs no field for it.
-    let secret_field = (!is_secret_fixed).then(|| form.add(name_choice("Secret", &secrets, secret)));
+    let is_secret_fixed = !secret.is_empty() && !proposes_pair;
+    let secret_field = (!is_secret_fixed).then(|| add("Secrets", secret_items(view, &service), &mut secret));
     // The service is already chosen, so start on the second field.
     if selected.service.is_some() {
         form.focus = 1;
     }
-    let existing_grant = find_grant(view, service, secret).cloned();
-    let default_grant = Grant { mode: DEFAULT_MODE, ..Grant::default() };
-    let file = FileFields::add(&mut form, existing_grant.as_ref().unwrap_or(&default_grant));
+    let existing_grant = find_grant(view, &service, &secret).cloned();
+    let file = FileFields::add(&mut form, existing_grant.as_ref());
 
-    let initial_secret = secret.to_owned();
-    let initial_service = service.to_owned();
-    let page = Page::new(form, move |form| {
-        let service = service_field.chosen(form);
-        let secret = match &secret_field {
-            Some(field) => field.chosen(form),
-            None => &initial_secret,
-        };
+    let title = match (secret.as_str(), service.as_str()) {
+        ("", "") => "Grant secrets to services".to_owned(),
+        ("", service) => format!("Grant secrets to {service}"),
+        (secret, _) => format!("Grant {secret}"),
+    };
+    let page = Page::for_each_chosen(form, service_field, move |form, chosen_service| {
         let mut line = args(["service", "update"]);
-        let mut pinned = NOT_PINNED;
-        // The form was filled from an existing grant. Replace that grant only if the user has not switched to another
-        // service or secret since.
-        if let Some(grant) = &existing_grant
-            && *service == initial_service
-            && grant.secret_name == *secret
-        {
-            line.extend(args(["--secret-rm", secret]));
-            pinned = grant.pinned;
+        for secret in secret_field.map_or_else(|| vec![secret.as_str()], |field| field.names(form)) {
+            // The form was filled from this grant, so the command replaces it.
+            let replaced =
+                existing_grant.as_ref().filter(|grant| chosen_service == service && grant.secret_name == secret);
+            if replaced.is_some() {
+                line.extend(args(["--secret-rm", secret]));
+            }
+            let pinned = replaced.map_or(NOT_PINNED, |grant| grant.pinned);
+            line.extend(args(["--secret-add", &file.to_option_value(form, secret, pinned)]));
         }
-        line.extend(args(["--secret-add", &file.to_option_value(form, secret, pinned), service]));
+        line.push(chosen_service.to_owned());
         line
     });
-    Ok(page.titled(page_title(secret, service)))
+    Ok(page.with_own_wording(title, "grant it"))
 }
 
-/// Returns the title of the grant page. `secret` and `service` are the preselected names, or empty if there is none.
-fn page_title(secret: &str, service: &str) -> String {
-    match (secret, service) {
-        ("", "") => "Grant a secret to a service".to_owned(),
-        ("", service) => format!("Grant a secret to {service}"),
-        (secret, _) => format!("Grant {secret} to a service"),
+/// Lists the services by stack, or only by name if `is_flat`, and notes which of them have `secret`.
+fn service_items(view: &ClusterView, secret: &str, is_flat: bool) -> Vec<Item> {
+    let tasks = grants::ActiveTasks::collect(view, |_| true);
+    let items = view.services.values().map(|service| {
+        let task_count = format::count(tasks.of_service(&service.id).len(), "task");
+        let has_it = grants::of_service(service).iter().any(|grant| grant.secret_name == secret);
+        Item {
+            label: service_name(service).to_owned(),
+            stack: stack_name(service).filter(|_| !is_flat).map(str::to_owned),
+            note: if has_it { format!("{task_count}, {HAS_IT}") } else { task_count },
+        }
+    });
+    let mut items: Vec<Item> = items.collect();
+    items.sort_by_cached_key(|item| (item.stack.clone(), Natural(item.label.clone())));
+    items
+}
+
+/// Lists the secrets by name, and notes which of them `service` has.
+pub(super) fn secret_items(view: &ClusterView, service: &str) -> Vec<Item> {
+    let mut names: Vec<String> = view.secrets.values().map(|secret| secret.name.clone()).collect();
+    names.sort_unstable();
+    let mut items: Vec<Item> = names.into_iter().map(Item::new).collect();
+    for grant in view.service_named(service).into_iter().flat_map(grants::of_service) {
+        if let Ok(index) = items.binary_search_by_key(&&grant.secret_name, |item| &item.label) {
+            HAS_IT.clone_into(&mut items[index].note);
+        }
     }
+    items
 }
 
 fn find_grant<'a>(view: &'a ClusterView, service: &str, secret: &str) -> Option<&'a Grant> {
     let spec = view.service_named(service)?.spec.as_ref()?;
     spec.grants.iter().find(|grant| grant.secret_name == secret)
-}
-
-/// A required choice between `names`. If `preselected` is empty, the field starts blank and the user has to choose.
-fn name_choice(label: &'static str, names: &[&str], preselected: &str) -> NewField<Choice<String>> {
-    let mut options = Vec::new();
-    if preselected.is_empty() {
-        options.push((String::new(), ""));
-    }
-    options.extend(names.iter().map(|&name| (name.to_owned(), name)));
-    choice(label, options).choose(&preselected.to_owned()).required()
 }
 
 /// A service and a secret, which together identify one cell of the grant matrix.

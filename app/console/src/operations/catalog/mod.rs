@@ -233,9 +233,7 @@ impl OperationId {
         let view = selected.view;
         Ok(match self {
             Self::CreateSecret => secrets::create_page(view, NO_NAME),
-            Self::RotateSecret => {
-                secrets::rotate_page(view, &selected.secrets()?, secrets::EraseDefault::OnIfReplaceable)
-            }
+            Self::RotateSecret => secrets::rotate_page(&selected.secrets()?, secrets::EraseDefault::OnIfReplaceable),
             Self::RevokeSecret if selected.marked.is_some() => {
                 revoke::all_versions_page(view, &selected.secret_names()?)
             }

@@ -7,7 +7,7 @@ use wardroom_view::{Capabilities, secrets};
 
 use crate::operations::Page;
 use crate::operations::form::{FieldRef, Form, NewField, Switch, choice, number, switch};
-use crate::operations::page::{args, command_title};
+use crate::operations::page::args;
 use crate::operations::selected::Targets;
 
 /// Which versions of a secret are revoked.
@@ -103,7 +103,7 @@ fn scope_page(view: &ClusterView, secret: &Secret, preselected: &Scope) -> Page 
         Scope::Version(number) => revoke_line(form, shred, &format!("{name}@{number}")),
         Scope::WholeSecret => revoke_line(form, shred, &name),
     });
-    page.titled(command_title(&args(["secret", "revoke"])))
+    page.titled("Revoke")
 }
 
 /// The page to destroy old versions that no task needs.

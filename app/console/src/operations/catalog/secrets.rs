@@ -4,7 +4,6 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
 use wardroom_api::v1::schedule::Source;
 use wardroom_commands::nouns::secret::requests::external_source_settings;
-use wardroom_view::secrets::next_version;
 use wardroom_view::sources;
 use wardroom_view::{Capabilities, environments};
 
@@ -64,7 +63,7 @@ impl ValueFields {
 
         let length = form.add(
             number("Characters", length)
-                .hint("never shown; does not change a password in another system")
+                .hint("never shown; changes no password elsewhere")
                 .only_with(&origin, &ValueOrigin::Random),
         );
         let typed = form.add(hidden("Value").only_with(&origin, &ValueOrigin::Typed));
@@ -120,7 +119,7 @@ impl AgeFields {
         }
 
         let required = line("Rotate after", "").required().hint("required, such as 30d");
-        let manual = line("Remind after", "").hint("such as 90d; you rotate it manually");
+        let manual = line("Remind after", "").hint("such as 90d; you rotate it manually").rare();
         Self {
             generated: form.add(optional_age_field().only_with(&value.origin, &ValueOrigin::Random)),
             stored: form.add(optional_age_field().only_with_any(&value.store, &storing_sources)),
@@ -146,7 +145,7 @@ impl AgeFields {
 }
 
 fn optional_age_field() -> NewField<Line> {
-    line("Rotate after", "").hint("such as 90d; empty: no auto-rotation")
+    line("Rotate after", "").hint("such as 90d; empty: no auto-rotation").rare()
 }
 
 /// For a name such as `prod.API_KEY`, returns `prod` if that environment (a named set of variables) exists.
@@ -168,14 +167,14 @@ pub fn create_page(view: &ClusterView, name: &str) -> Page {
     stores.sort_unstable();
 
     let mut form = Form::default();
-    let name = form.add(line("Name", name).required());
+    let name = form.add(line("Name", name).required().hint("letters, digits, - _ ."));
     let value = ValueFields::add(&mut form, default_origin, DEFAULT_LENGTH, &stores);
     if environment.is_some() {
         // The name is already filled in, so start on the value (the third field). A user who typed the value into the
         // name field by mistake would have it shown and stored in plaintext.
         form.focus = 2;
     }
-    let labels = form.add(word_list("Labels", &labels).hint("such as tier=1 app=shop"));
+    let labels = form.add(word_list("Labels", &labels).hint("such as tier=1 app=shop").rare());
     let has_policy = Capabilities::of(view).has_rotation_policies;
     let age = has_policy.then(|| AgeFields::add(&mut form, &value, view));
 
@@ -212,13 +211,12 @@ fn is_replaceable(secret: &Secret) -> bool {
     external_source_settings(secret).is_some() || generated_length(secret).is_some()
 }
 
-/// The default for the "erase the old value" switch on the page that rotates a secret.
+/// When the page that rotates a secret proposes to erase the old value.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub enum EraseDefault {
-    /// The "erase the old value" switch starts on, because the user has typed `--erase-old`.
+    /// Always, because the user has typed `--erase-old`.
     On,
-    /// The "erase the old value" switch starts on only if the secret's values are generated or come from an external
-    /// source.
+    /// Only if the secret's values are generated or come from an external source.
     OnIfReplaceable,
 }
 
@@ -226,7 +224,7 @@ pub enum EraseDefault {
 ///
 /// If a person has entered the value of any of these secrets, the page defaults to typing the new value and keeping the
 /// old one. Otherwise it defaults to a random value, or to the value of the secret's source.
-pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, erase_default: EraseDefault) -> Page {
+pub fn rotate_page(secrets: &Targets<'_, Secret>, erase_default: EraseDefault) -> Page {
     let mut form = Form::default();
     // The first secret decides the form for all of them. If it follows a source, there is nothing to choose: the form
     // only names the source, and has no fields for a value.
@@ -244,7 +242,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, erase_defa
         let length = secrets.iter().map(|secret| generated_length(secret).unwrap_or(DEFAULT_LENGTH)).max();
         Some(ValueFields::add(&mut form, default, length.unwrap_or(DEFAULT_LENGTH), &[]))
     };
-    let erase_switches = add_erase_switches(&mut form, view, secrets, value_fields.as_ref(), erase_default);
+    let erase_choices = add_erase_choices(&mut form, secrets, value_fields.as_ref(), erase_default);
 
     let hidden_field = value_fields.as_ref().map(|fields| fields.typed);
     let targets =
@@ -254,7 +252,7 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, erase_defa
         if !follows_source && let Some(fields) = &value_fields {
             line.extend(fields.to_args(form));
         }
-        if erase_switches.iter().any(|switch| switch.is_visible(form) && switch.is_on(form)) {
+        if erase_choices.iter().any(|erases| erases.is_visible(form) && *erases.chosen(form)) {
             line.push("--erase-old".to_owned());
         }
         line
@@ -262,49 +260,34 @@ pub fn rotate_page(view: &ClusterView, secrets: &Targets<'_, Secret>, erase_defa
     page.with_secret_field(hidden_field)
 }
 
-/// Adds the switch for `--erase-old` to the form, and returns it. Adds nothing if there is no old value to erase.
+/// Adds the choice for `--erase-old` to the form, and returns it. Adds nothing if there is no old value to erase.
 ///
-/// The switch's default can depend on where the new value comes from. In that case this adds two switches, one on and
-/// one off, and only one of them is visible at a time. `value` is `None` if the new value comes from a followed source.
-fn add_erase_switches(
+/// The default can depend on where the new value comes from. In that case this adds two choices with different
+/// defaults, and only one of them is visible at a time. `value` is `None` if the new value comes from a followed source.
+fn add_erase_choices(
     form: &mut Form,
-    view: &ClusterView,
     secrets: &Targets<'_, Secret>,
     value: Option<&ValueFields>,
     erase_default: EraseDefault,
-) -> Vec<FieldRef<Switch>> {
+) -> Vec<FieldRef<Choice<bool>>> {
     let secrets_with_value: Vec<&Secret> = secrets.iter().filter(|secret| secret.current > 0).collect();
     if secrets_with_value.is_empty() {
         return Vec::new();
     }
-    let text = erase_old_text(view, secrets);
-    let switched_on = switch("Old value", true, &text);
-    let switched_off = switch("Old value", false, &text);
-
+    let field = |erases| choice("Old value", [(true, "erase it"), (false, "keep it for a rollback")]).choose(&erases);
     if erase_default == EraseDefault::On {
-        return vec![form.add(switched_on)];
+        return vec![form.add(field(true))];
     }
     // If a person has entered the old value, the cluster may hold the only copy, so by default it is kept.
     if !secrets_with_value.into_iter().all(is_replaceable) {
-        return vec![form.add(switched_off)];
+        return vec![form.add(field(false))];
     }
-    let Some(value) = value else { return vec![form.add(switched_on)] };
+    let Some(value) = value else { return vec![form.add(field(true))] };
     // A new value that is typed or read from a file may be wrong, so by default the old one is kept for a rollback.
     vec![
-        form.add(switched_on.only_with(&value.origin, &ValueOrigin::Random)),
-        form.add(switched_off.only_without(&value.origin, &ValueOrigin::Random)),
+        form.add(field(true).only_with(&value.origin, &ValueOrigin::Random)),
+        form.add(field(false).only_without(&value.origin, &ValueOrigin::Random)),
     ]
-}
-
-/// Returns the text beside the switch for `--erase-old`. It names the versions if they are the same for all secrets.
-fn erase_old_text(view: &ClusterView, secrets: &Targets<'_, Secret>) -> String {
-    if let Some(old) = secrets.common_value(|secret| secret.current)
-        && let Some(new) = secrets.common_value(|secret| next_version(view, secret))
-    {
-        format!("erase v{old} once every task has v{new}; no rollback to v{old}")
-    } else {
-        "erase each old value once every task has the new one".to_owned()
-    }
 }
 
 #[cfg(test)]
@@ -321,8 +304,7 @@ mod tests {
             schedule: Some(Schedule { source: Some(schedule::Source::Follow(follow)) }),
             ..testing::secret("s", "db")
         };
-        let view = ClusterView { secrets: [("s".to_owned(), secret.clone())].into(), ..ClusterView::default() };
-        let page = rotate_page(&view, &Targets::one(&secret), EraseDefault::OnIfReplaceable);
+        let page = rotate_page(&Targets::one(&secret), EraseDefault::OnIfReplaceable);
         assert_eq!(page.command_lines(), [["secret", "rotate", "db"]], "the line gives no value");
     }
 }

@@ -4,8 +4,9 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::Service;
 use wardroom_view::format::service_name;
 
+use super::grant_secret::secret_items;
 use crate::operations::Page;
-use crate::operations::form::{Form, choice, line, number, switch, word_list};
+use crate::operations::form::{Form, choice, line, number, objects, proposed_line, switch, word_list};
 use crate::operations::page::args;
 use crate::operations::selected::Targets;
 
@@ -19,26 +20,23 @@ enum Runs {
 }
 
 pub fn create_page(view: &ClusterView) -> Page {
-    let mut secrets: Vec<&str> = view.secrets.values().map(|secret| secret.name.as_str()).collect();
-    secrets.sort_unstable();
-    let mut secret_options = vec![(None, "none")];
-    secret_options.extend(secrets.into_iter().map(|name| (Some(name.to_owned()), name)));
     let runs = [
-        (Runs::Process, "a program on the workers"),
+        (Runs::Process, "a program"),
         (Runs::Container, "a container"),
         (Runs::Files, "only files"),
-        (Runs::Swarm, "sync to a Docker Swarm"),
+        (Runs::Swarm, "sync to a Swarm"),
     ];
 
     let mut form = Form::default();
     let name = form.add(line("Name", "").required());
     let runs = form.add(choice("Runs", runs));
     let image = form.add(line("Image", "").required().only_with(&runs, &Runs::Container).hint("such as redis:7"));
-    let command = form.add(word_list("Command", "").only_with(&runs, &Runs::Process).hint("such as sleep 1000"));
+    let command = word_list("Command", "").required().hint("such as sleep 1000");
+    let command = form.add(command.only_with(&runs, &Runs::Process));
     let replicas = form.add(number("Tasks", 1).only_without(&runs, &Runs::Swarm));
     let take_over = switch("Take over", false, "also replace existing Swarm secrets");
     let take_over = form.add(take_over.only_with(&runs, &Runs::Swarm));
-    let secret = form.add(choice("Secret", secret_options).hint("more can be granted later"));
+    let secrets = form.add(objects("Secrets", secret_items(view, ""), 0, false).hint("more can be granted later"));
 
     let page = Page::new(form, move |form| {
         let mut line = args(["service", "create", "--name"]);
@@ -47,7 +45,7 @@ pub fn create_page(view: &ClusterView) -> Page {
         if replicas.is_visible(form) {
             line.extend(args(["--replicas", replicas.text(form)]));
         }
-        if let Some(secret) = secret.chosen(form) {
+        for secret in secrets.names(form) {
             line.extend(args(["--secret", secret]));
         }
         match runs.chosen(form) {
@@ -67,6 +65,28 @@ pub fn create_page(view: &ClusterView) -> Page {
         line
     });
     page.titled("New service")
+}
+
+/// Builds the page that starts a first service, which only reads the secret. It prints just four digits of a hash,
+/// because more would help to guess a weak value.
+pub fn sample_page(secret: &str) -> Page {
+    let mut form = Form::default();
+    let name =
+        form.add(proposed_line("Service", "app").required().hint("prints a fingerprint of each value that it reads"));
+    let replicas = form.add(number("Tasks", 2));
+    form.focus = form.position_after_fields();
+
+    let title = format!("No service yet: start one that reads {secret}");
+    // The shell opens the file itself, which proves after a rotation that it has the new value.
+    let print = "echo fingerprint $(sha256sum | cut -c-4)";
+    let script = format!("while :; do {{ {print}; }} <$WARDROOM_SECRETS_DIR/{secret}; sleep 2; done");
+    let secret = secret.to_owned();
+    let page = Page::new(form, move |form| {
+        let mut line = args(["service", "create", "--name", name.text(form), "--replicas", replicas.text(form)]);
+        line.extend(args(["--secret", &secret, "--", "sh", "-c", &script]));
+        line
+    });
+    page.with_own_wording(title, "start it")
 }
 
 fn replica_count(service: &Service) -> u32 {

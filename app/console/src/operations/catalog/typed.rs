@@ -42,10 +42,10 @@ pub fn form(line: &[&str], selected: &Selected<'_>) -> Result<Option<Page>, Page
         ["secret", "create"] => secrets::create_page(view, NO_NAME),
         ["secret", "create", name] => secrets::create_page(view, name),
         ["secret", "rotate", name] => {
-            secrets::rotate_page(view, &Targets::one(find_secret(selected, name)?), EraseDefault::OnIfReplaceable)
+            secrets::rotate_page(&Targets::one(find_secret(selected, name)?), EraseDefault::OnIfReplaceable)
         }
         ["secret", "rotate", "--erase-old", name] | ["secret", "rotate", name, "--erase-old"] => {
-            secrets::rotate_page(view, &Targets::one(find_secret(selected, name)?), EraseDefault::On)
+            secrets::rotate_page(&Targets::one(find_secret(selected, name)?), EraseDefault::On)
         }
         // As with the key for revoking, the page offers no choice of versions while rows are marked.
         ["secret", "revoke", name] if selected.marked.is_some() => {

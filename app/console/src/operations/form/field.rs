@@ -1,12 +1,10 @@
-//! Defines the kinds of fields, and the typed references by which a page reads them.
-
-use std::slice;
+//! Defines one field of a form: its input, how it handles keys and pasted text, and when it is valid.
 
 use wardroom_commands::backup_file::has_private_key;
 use zeroize::Zeroizing;
 
-use super::search::Search;
-use super::{Form, FormError};
+use super::FormError;
+use super::options::Options;
 use crate::input::{Code, Key, LineInput, SecretInput, SecretInputError};
 
 #[derive(Debug)]
@@ -15,12 +13,8 @@ pub enum Input {
     /// A number. Only digits are typed into it, so letters still trigger the page's actions. The first digit replaces
     /// the initial number.
     Number(LineInput),
-    /// A choice between several options. `options` has only their labels. The values behind the labels are stored in
-    /// the field's [`FieldRef`].
-    Choice {
-        options: Vec<String>,
-        chosen: usize,
-    },
+    /// A choice between several options. The values behind their labels are stored in the field's [`super::FieldRef`].
+    Choice(Options),
     Switch(bool),
     Hidden(SecretInput),
 }
@@ -28,26 +22,26 @@ pub enum Input {
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "each is an independent fact")]
 pub struct Field {
-    /// The name of the field on the screen and in messages. Code refers to a field by its [`FieldRef`] instead.
+    /// The name of the field on the screen and in messages. Code refers to a field by its [`super::FieldRef`] instead.
     pub label: &'static str,
     /// The text beside a switch, or the hint beside another field.
     pub hint: String,
     pub input: Input,
     pub(super) visibility: Visibility,
     /// Whether the initial text is only a suggested default, which disappears when the user types the first character.
-    is_proposal: bool,
+    pub(super) is_proposal: bool,
     /// Whether the text is split into words as in a shell.
     pub(super) has_words: bool,
     /// Set if the text is a path on this machine, which `tab` completes.
     pub path: Option<PathUse>,
-    /// The letters that the user has typed to jump to an option, if the field is a choice.
-    pub search: Search,
+    /// Whether few users need the field. Such fields share one line until the focus reaches them.
+    pub is_rare: bool,
     pub(super) is_required: bool,
     /// A function that validates the text, unless that is empty. For a hidden field, its error message must not quote
     /// the text, which is secret.
     pub(super) rule: Option<Rule>,
     /// Extracts the part of a hidden text that may be displayed, such as the host of a webhook address.
-    public_part: Option<PublicPart>,
+    pub(super) public_part: Option<PublicPart>,
     /// Whether the field has received any input since it got the focus.
     pub(super) has_input_since_focus: bool,
     /// Whether the user has ever typed or pasted into the field.
@@ -95,11 +89,7 @@ impl Field {
         self.begin_input(is_text);
         match &mut self.input {
             Input::Line(line) | Input::Number(line) => line.handle_key(key),
-            Input::Choice { options, chosen } => {
-                if let Some(option) = option_after_key(key, options, *chosen, &mut self.search) {
-                    *chosen = option;
-                }
-            }
+            Input::Choice(options) => options.handle_key(key),
             Input::Switch(on) => {
                 if matches!(key.code, Code::Left | Code::Right | Code::Char(' ')) {
                     *on = !*on;
@@ -128,7 +118,7 @@ impl Field {
                 }
                 Ok(secret.paste(text)?)
             }
-            Input::Choice { .. } | Input::Switch(_) => Err(FormError::TakesNoPaste),
+            Input::Choice(_) | Input::Switch(_) => Err(FormError::TakesNoPaste),
             Input::Line(_) | Input::Number(_) => self.paste_visible_text(text),
         }
     }
@@ -150,7 +140,7 @@ impl Field {
         let fits = match &mut self.input {
             Input::Line(line) => line.paste(text),
             Input::Number(line) => line.paste(text.trim()),
-            Input::Choice { .. } | Input::Switch(_) | Input::Hidden(_) => true,
+            Input::Choice(_) | Input::Switch(_) | Input::Hidden(_) => true,
         };
         if fits { Ok(()) } else { Err(FormError::Truncated) }
     }
@@ -163,31 +153,31 @@ impl Field {
     pub(super) fn needs_input(&self) -> bool {
         match &self.input {
             Input::Hidden(secret) => secret.is_empty(),
-            Input::Line(line) => self.is_required && line.text().trim().is_empty(),
-            _ => false,
+            Input::Line(line) | Input::Number(line) => self.is_required && line.text().trim().is_empty(),
+            Input::Choice(options) => self.is_required && options.chosen_labels().is_empty(),
+            Input::Switch(_) => false,
         }
     }
 
     pub(super) fn takes_text(&self) -> bool {
-        matches!(self.input, Input::Line(_) | Input::Hidden(_)) || self.search.is_active()
+        matches!(self.input, Input::Line(_) | Input::Hidden(_)) || self.options().is_some_and(Options::is_filtered)
+    }
+
+    pub fn options(&self) -> Option<&Options> {
+        if let Input::Choice(options) = &self.input { Some(options) } else { None }
     }
 
     /// Returns an error if the field's input is missing or invalid.
     pub(super) fn check(&self) -> Result<(), FormError> {
-        if self.search.has_failed() {
-            return Err(FormError::NoSuchOption { label: self.label });
-        }
         match &self.input {
-            Input::Line(line) => self.check_text(line.text()),
+            Input::Line(line) | Input::Number(line) => self.check_text(line.text()),
             Input::Hidden(secret) if self.is_required || self.rule.is_some() => {
                 let bytes = Zeroizing::new(secret.copy());
                 // A value that is not UTF-8 is checked as `?`, so that it does not count as empty.
                 self.check_text(std::str::from_utf8(&bytes).unwrap_or("?"))
             }
-            // A choice that the user has yet to make starts on an option without a label.
-            Input::Choice { options, chosen } if self.is_required && options[*chosen].is_empty() => {
-                Err(FormError::NotChosen { label: self.label })
-            }
+            Input::Choice(options) if options.has_no_match() => Err(FormError::NoSuchOption { label: self.label }),
+            Input::Choice(_) if self.needs_input() => Err(FormError::NotChosen { label: self.label }),
             _ => Ok(()),
         }
     }
@@ -208,26 +198,6 @@ impl Field {
     }
 }
 
-/// Returns the option of a choice that a key selects, or `None` to keep the `chosen` one. Arrows and space cycle
-/// through the options, and letters search them.
-fn option_after_key(key: Key, options: &[String], chosen: usize, search: &mut Search) -> Option<usize> {
-    if options.is_empty() {
-        return None;
-    }
-    match key.code {
-        Code::Left => {
-            *search = Search::default();
-            Some((chosen + options.len() - 1) % options.len())
-        }
-        Code::Right | Code::Char(' ') => {
-            *search = Search::default();
-            Some((chosen + 1) % options.len())
-        }
-        Code::Backspace => search.pop(options),
-        _ => search.push(key.typed_char()?, options),
-    }
-}
-
 /// When a field is visible: always, or depending on the option that is chosen in an earlier field. If that earlier
 /// field is itself invisible, it counts as having no option chosen.
 #[derive(Clone, Debug)]
@@ -244,244 +214,4 @@ pub(super) struct OptionsRef {
     pub field: usize,
     /// Indexes into the options of the choice.
     pub options: Vec<usize>,
-}
-
-/// A field that is not in a form yet. `K` is its kind: [`Line`], [`Words`], [`Switch`], [`Hidden`] or [`Choice`].
-pub struct NewField<K> {
-    pub(super) field: Field,
-    pub(super) kind: K,
-}
-
-/// A handle with which a page reads a field. [`Form::add`] returns it, and it is valid only for that form.
-#[derive(Clone, Copy, Debug)]
-pub struct FieldRef<K> {
-    pub(super) index: usize,
-    pub(super) kind: K,
-}
-
-/// Marks a field as a line of text or a number.
-#[derive(Clone, Copy, Debug)]
-pub struct Line;
-
-/// Marks a field as a line that is split into words as in a shell. A word that contains spaces must be quoted.
-#[derive(Clone, Copy, Debug)]
-pub struct Words;
-
-#[derive(Clone, Copy, Debug)]
-pub struct Switch;
-
-/// Marks a field as holding a secret value, which is not shown on the screen.
-#[derive(Clone, Copy, Debug)]
-pub struct Hidden;
-
-/// Marks a field as a choice, and holds the value behind each of its options, in order.
-#[derive(Debug)]
-pub struct Choice<T>(Vec<T>);
-
-pub fn line(label: &'static str, text: &str) -> NewField<Line> {
-    NewField::new(label, Input::Line(LineInput::with_text(text)), Line)
-}
-
-/// Creates a text field with a suggested default, which disappears when the user types the first character.
-pub fn proposed_line(label: &'static str, text: &str) -> NewField<Line> {
-    let mut new = line(label, text);
-    new.field.is_proposal = true;
-    new
-}
-
-/// Creates a field for the path of an existing local file. `proposed` is a default that disappears when the user types.
-pub fn path(label: &'static str, proposed: &str) -> NewField<Line> {
-    let mut new = proposed_line(label, proposed).hint("a path on this machine; tab completes it");
-    new.field.path = Some(PathUse::Existing);
-    new.field.is_proposal = !proposed.is_empty();
-    new
-}
-
-/// Creates a field for the path of a local file that the command will create. `proposed` is a default that disappears
-/// when the user types.
-pub fn new_path(label: &'static str, proposed: &str) -> NewField<Line> {
-    let mut new = path(label, proposed);
-    new.field.path = Some(PathUse::New);
-    new
-}
-
-pub fn word_list(label: &'static str, text: &str) -> NewField<Words> {
-    let mut new = NewField::new(label, Input::Line(LineInput::with_text(text)), Words);
-    new.field.has_words = true;
-    new
-}
-
-pub fn number(label: &'static str, number: u32) -> NewField<Line> {
-    let mut new = NewField::new(label, Input::Number(LineInput::with_text(&number.to_string())), Line);
-    new.field.is_proposal = true;
-    new
-}
-
-pub fn switch(label: &'static str, on: bool, text: impl Into<String>) -> NewField<Switch> {
-    NewField::new(label, Input::Switch(on), Switch).hint(text)
-}
-
-pub fn hidden(label: &'static str) -> NewField<Hidden> {
-    NewField::new(label, Input::Hidden(SecretInput::default()), Hidden)
-}
-
-/// A choice between `options`, each given as a value and its text on the screen. The first one is preselected.
-pub fn choice<T>(
-    label: &'static str,
-    options: impl IntoIterator<Item = (T, impl Into<String>)>,
-) -> NewField<Choice<T>> {
-    let (values, options) = options.into_iter().map(|(value, text)| (value, text.into())).unzip();
-    NewField::new(label, Input::Choice { options, chosen: 0 }, Choice(values))
-}
-
-impl<K> NewField<K> {
-    fn new(label: &'static str, input: Input, kind: K) -> Self {
-        let field = Field {
-            label,
-            hint: String::new(),
-            input,
-            visibility: Visibility::Always,
-            is_proposal: false,
-            has_words: false,
-            path: None,
-            search: Search::default(),
-            is_required: false,
-            rule: None,
-            public_part: None,
-            has_input_since_focus: false,
-            is_edited: false,
-        };
-        Self { field, kind }
-    }
-
-    pub fn hint(mut self, text: impl Into<String>) -> Self {
-        self.field.hint = text.into();
-        self
-    }
-
-    /// Shows this field only while `value` is chosen in the field `choice`.
-    pub fn only_with<T: PartialEq>(self, choice: &FieldRef<Choice<T>>, value: &T) -> Self {
-        self.only_with_any(choice, slice::from_ref(value))
-    }
-
-    /// Shows this field only while one of `values` is chosen in the field `choice`.
-    pub fn only_with_any<T: PartialEq>(mut self, choice: &FieldRef<Choice<T>>, values: &[T]) -> Self {
-        self.field.visibility = Visibility::With(choice.options(values));
-        self
-    }
-
-    /// Makes the form invalid while the text of this field, or of its chosen option, is empty.
-    pub fn required(mut self) -> Self {
-        self.field.is_required = true;
-        self
-    }
-
-    /// Makes the form invalid while `rule` rejects the text of this field.
-    pub fn with_rule(mut self, rule: Rule) -> Self {
-        self.field.rule = Some(rule);
-        self
-    }
-
-    /// Hides this field while `value` is chosen in the field `choice`.
-    pub fn only_without<T: PartialEq>(mut self, choice: &FieldRef<Choice<T>>, value: &T) -> Self {
-        self.field.visibility = Visibility::Without(choice.options(slice::from_ref(value)));
-        self
-    }
-}
-
-impl NewField<Hidden> {
-    /// Sets a function that picks a harmless part of the hidden text for display, such as the host of a webhook URL.
-    pub fn with_public_part(mut self, public_part: PublicPart) -> Self {
-        self.field.public_part = Some(public_part);
-        self
-    }
-}
-
-impl<T: PartialEq> Choice<T> {
-    fn position(&self, value: &T) -> Option<usize> {
-        self.0.iter().position(|option| option == value)
-    }
-}
-
-impl<T: PartialEq> NewField<Choice<T>> {
-    /// Preselects the option with this value. Does nothing if there is no such option.
-    pub fn choose(mut self, value: &T) -> Self {
-        if let (Input::Choice { chosen, .. }, Some(position)) = (&mut self.field.input, self.kind.position(value)) {
-            *chosen = position;
-        }
-        self
-    }
-}
-
-impl<K> FieldRef<K> {
-    pub fn is_visible(&self, form: &Form) -> bool {
-        self.visible_position(form).is_some()
-    }
-
-    /// Returns the field's position among the visible fields, or `None` if it is invisible.
-    pub fn visible_position(&self, form: &Form) -> Option<usize> {
-        form.visible_indexes().iter().position(|index| *index == self.index)
-    }
-
-    fn input<'a>(&self, form: &'a Form) -> &'a Input {
-        &form.fields[self.index].input
-    }
-
-    fn trimmed_text<'a>(&self, form: &'a Form) -> &'a str {
-        match self.input(form) {
-            Input::Line(line) | Input::Number(line) => line.text().trim(),
-            _ => panic_wrong_form(),
-        }
-    }
-}
-
-impl FieldRef<Line> {
-    /// Returns the trimmed text, or an empty string while the field is invisible.
-    pub fn text(self, form: &Form) -> &str {
-        if self.is_visible(form) { self.trimmed_text(form) } else { "" }
-    }
-}
-
-impl FieldRef<Words> {
-    /// Splits the text into words as a shell does. If it has an unclosed quote, the whole text is returned as one word.
-    pub fn words(self, form: &Form) -> Vec<String> {
-        let text = self.trimmed_text(form);
-        shlex::split(text).unwrap_or_else(|| vec![text.to_owned()])
-    }
-}
-
-impl FieldRef<Switch> {
-    pub fn is_on(self, form: &Form) -> bool {
-        let Input::Switch(on) = self.input(form) else { panic_wrong_form() };
-        *on
-    }
-}
-
-impl FieldRef<Hidden> {
-    pub fn secret(self, form: &Form) -> &SecretInput {
-        let Input::Hidden(secret) = self.input(form) else { panic_wrong_form() };
-        secret
-    }
-}
-
-impl<T: PartialEq> FieldRef<Choice<T>> {
-    /// Returns the chosen value. Panics if the choice has no options.
-    pub fn chosen(&self, form: &Form) -> &T {
-        self.chosen_if_any(form).expect("the choice has an option")
-    }
-
-    /// Returns the chosen value, or `None` if the choice has no options, such as a list of nodes that is empty.
-    pub fn chosen_if_any(&self, form: &Form) -> Option<&T> {
-        let Input::Choice { chosen, .. } = self.input(form) else { panic_wrong_form() };
-        self.kind.0.get(*chosen)
-    }
-
-    /// Returns a reference to the options with these values. Values that the choice does not offer are skipped.
-    fn options(&self, values: &[T]) -> OptionsRef {
-        OptionsRef { field: self.index, options: values.iter().filter_map(|value| self.kind.position(value)).collect() }
-    }
-}
-
-fn panic_wrong_form() -> ! {
-    unreachable!("a page reads a field from the form to which it has added it")
 }

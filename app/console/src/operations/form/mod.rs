@@ -1,15 +1,17 @@
 //! Defines the form of an operation: its fields, the focus, and how it handles keys and pasted text.
 
 mod field;
-mod search;
+mod kinds;
+mod options;
 
 use crate::input::{Key, LineInput, SecretInputError};
-pub use field::{
-    Choice, Field, FieldRef, Hidden, Input, Line, NewField, PathUse, Switch, Words, choice, hidden, line, new_path,
-    number, path, proposed_line, switch, word_list,
-};
+pub use field::{Field, Input, PathUse};
 use field::{OptionsRef, Visibility};
-use search::Search;
+pub use kinds::{
+    Choice, FieldRef, Hidden, Line, NewField, Objects, Switch, Words, choice, hidden, line, new_path, number, objects,
+    path, proposed_line, switch, word_list,
+};
+pub use options::{Item, Options};
 
 /// Why a form refuses its input.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
@@ -18,7 +20,7 @@ pub enum FormError {
     OpenQuote { label: &'static str },
     #[error("fill in {label}")]
     Missing { label: &'static str },
-    #[error("{label}: choose one with left and right, or type its name")]
+    #[error("{label}: press enter to choose the highlighted one")]
     NotChosen { label: &'static str },
     #[error("{label}: {cause}")]
     Invalid { label: &'static str, cause: String },
@@ -61,13 +63,37 @@ impl Form {
         self.visible_indexes().into_iter().try_for_each(|index| self.fields[index].check())
     }
 
-    /// Whether typing `letter` should jump to an option of the focused choice field, because an option starts with it.
-    /// If so, the letter does not trigger the action that it is bound to.
-    pub fn searches_with_letter(&self, letter: char) -> bool {
+    /// Whether `letter` goes into the filter of the focused choice, instead of triggering the action that it is bound
+    /// to. It does if an option starts with it, and in a list always, except for the key that runs the change.
+    pub fn searches_with_letter(&self, letter: char, is_run_key: bool) -> bool {
         let Some(index) = self.focused_index() else { return false };
-        let Input::Choice { options, .. } = &self.fields[index].input else { return false };
+        let Some(options) = self.fields[index].options() else { return false };
+        let starts_option = || options.items.iter().any(|item| item.label.starts_with(letter));
         // On a choice such as "type or paste", the letter may be the start of a secret value.
-        !self.can_show_secret_field(index) && options.iter().any(|option| option.starts_with(letter))
+        !self.can_show_secret_field(index) && ((options.is_list() && !is_run_key) || starts_option())
+    }
+
+    /// The options of the focused field, if they are a list.
+    pub fn focused_list(&self) -> Option<&Options> {
+        self.focused_field()?.options().filter(|options| options.is_list())
+    }
+
+    /// Moves the cursor of the focused choice by one row.
+    pub fn step_in_list(&mut self, step: isize) {
+        if let Some(index) = self.focused_index()
+            && let Input::Choice(options) = &mut self.fields[index].input
+        {
+            options.step(step);
+        }
+    }
+
+    /// Lets `enter` choose the highlighted object of the focused list.
+    pub fn accept_in_list(&mut self) {
+        if let Some(index) = self.focused_index()
+            && let Field { input: Input::Choice(options), is_required, .. } = &mut self.fields[index]
+        {
+            options.accept(*is_required);
+        }
     }
 
     /// Whether the user is probably about to type a secret value: the focus is on a choice that is set to something
@@ -93,7 +119,7 @@ impl Form {
     pub fn accepts_character(&self, character: char) -> bool {
         let Some(field) = self.focused_field() else { return false };
         match field.input {
-            Input::Line(_) | Input::Hidden(_) | Input::Choice { .. } => true,
+            Input::Line(_) | Input::Hidden(_) | Input::Choice(_) => true,
             Input::Number(_) => character.is_ascii_digit(),
             Input::Switch(_) => character == ' ',
         }
@@ -172,12 +198,12 @@ impl Form {
         has_hidden_value || self.fields.iter().filter(|field| field.is_edited).count() > 1
     }
 
-    /// Returns the label of the first visible field whose text is `text`.
+    /// Returns the label of the first visible field whose text, or one word of it, is `text`.
     pub fn label_of(&self, text: &str) -> Option<&'static str> {
         for index in self.visible_indexes() {
             let field = &self.fields[index];
-            if let Input::Line(line) = &field.input
-                && line.text().trim() == text
+            if let Input::Line(line) | Input::Number(line) = &field.input
+                && (line.text().trim() == text || line.text().split_whitespace().any(|word| word == text))
             {
                 return Some(field.label);
             }
@@ -188,9 +214,9 @@ impl Form {
     /// In the choice field at `choice_index`, selects the option that brings up a field for a secret value, if any.
     fn choose_option_showing_secret_field(&mut self, choice_index: usize) {
         if let Some(option) = self.option_showing_secret_field(choice_index)
-            && let Input::Choice { chosen, .. } = &mut self.fields[choice_index].input
+            && let Input::Choice(options) = &mut self.fields[choice_index].input
         {
-            *chosen = option;
+            options.cursor = option;
         }
     }
 
@@ -241,15 +267,14 @@ impl Form {
 
     /// Whether the choice field at index `field` is among the `visible` fields, and is set to one of `options`.
     fn is_any_chosen(&self, OptionsRef { field, options }: &OptionsRef, visible: &[usize]) -> bool {
-        let Input::Choice { chosen, .. } = &self.fields[*field].input else { return false };
-        visible.contains(field) && options.contains(chosen)
+        visible.contains(field) && self.fields[*field].options().is_some_and(|choice| options.contains(&choice.cursor))
     }
 
     fn focused_index(&self) -> Option<usize> {
         self.visible_indexes().get(self.focus).copied()
     }
 
-    fn focused_field(&self) -> Option<&Field> {
+    pub fn focused_field(&self) -> Option<&Field> {
         Some(&self.fields[self.focused_index()?])
     }
 
@@ -281,8 +306,10 @@ impl Form {
             field.has_input_since_focus = false;
             // Keep a search that matched no option, because it keeps the form invalid. Otherwise the form would
             // silently use the option that was chosen before the user mistyped.
-            if !field.search.has_failed() {
-                field.search = Search::default();
+            if let Input::Choice(options) = &mut field.input
+                && !options.has_no_match()
+            {
+                options.clear_filter();
             }
         }
     }
@@ -340,7 +367,8 @@ impl Form {
         match &mut field.input {
             Input::Line(line) | Input::Number(line) => line.clear(),
             Input::Hidden(secret) => secret.clear(),
-            Input::Choice { .. } | Input::Switch(_) => field.search = Search::default(),
+            Input::Choice(options) => options.clear_filter(),
+            Input::Switch(_) => {}
         }
     }
 
@@ -350,7 +378,7 @@ impl Form {
         let Some(index) = self.focused_index() else { return Err(FormError::NoFocus) };
         self.choose_option_showing_secret_field(index);
 
-        let is_choice = matches!(self.fields[index].input, Input::Choice { .. });
+        let is_choice = matches!(self.fields[index].input, Input::Choice(_));
         let is_secret_field_below =
             self.visible_indexes().get(self.focus + 1).is_some_and(|below| self.fields[*below].is_secret());
         if is_choice && is_secret_field_below {

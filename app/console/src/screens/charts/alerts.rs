@@ -6,21 +6,21 @@ use std::ops::Range;
 use ratatui::layout::Rect;
 use wardroom_api::v1::{Finding, Monitoring, Receiver, Severity};
 use wardroom_spec::duration;
-use wardroom_view::attention::{Check, find_active_mute};
+use wardroom_view::attention::find_active_mute;
 use wardroom_view::order::Natural;
 use wardroom_view::{format, time};
 
 use super::axis;
 use super::diagram::{ChainBox, draw_chain};
-use crate::model::{ListId, Model};
+use crate::model::Model;
 use crate::rows::lists::services::tasks::recent_period;
-use crate::rows::{lists, selection};
+use crate::rows::selection;
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{BLANK_LINE, TITLE_HEIGHT, free_space, rows_that_fit};
 use crate::screens::parts::{details, list};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, Track, dots};
-use crate::widgets::{Border, Column, Text, below, dim, good, line, plain, styled, table, to_u16, warning};
+use crate::widgets::{Border, Column, Text, below, dim, good, plain, styled, table, to_u16, warning};
 
 /// The maximum number of findings (problems found by the health checks) that get a time line in the "Deliveries"
 /// section.
@@ -33,9 +33,6 @@ const TIME_LINE_SPACING: usize = 8;
 const MIN_TIME_LINE_WIDTH: usize = 10;
 /// The minimum height of the "Deliveries" section: its title, two time lines and an axis.
 const MIN_DELIVERIES_HEIGHT: u16 = TITLE_HEIGHT + 2 + axis::HEIGHT;
-const MIN_GOALS_HEIGHT: u16 = TITLE_HEIGHT + 2;
-/// The width of one column in the table that lists what each health check verifies.
-const GOAL_WIDTH: u16 = 60;
 const RECEIVER_KINDS: [(&str, &str); 4] = [
     ("Slack", "a message in a channel"),
     ("Alertmanager", "an alert, routed by Alertmanager"),
@@ -50,8 +47,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     free_area = below(draw_alert_path(canvas, free_area, monitoring, model.now_ms), BLANK_LINE);
 
     if monitoring.receivers.is_empty() {
-        free_area = draw_current_findings(canvas, free_area, model);
-        free_area = draw_receiver_kinds(canvas, free_area);
+        draw_receiver_kinds(canvas, free_area);
     } else if free_area.height >= MIN_DELIVERIES_HEIGHT {
         draw_deliveries(canvas, free_area, model, monitoring);
         free_area = free_space(canvas, area);
@@ -62,10 +58,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         if !is_healthy && let Some(row_details) = selection::details(model) {
             free_area = details::draw(canvas, free_area, &row_details);
         }
-        free_area = draw_sent_messages(canvas, free_area, model, monitoring);
-        free_area = draw_current_findings(canvas, free_area, model);
+        draw_sent_messages(canvas, free_area, model, monitoring);
     }
-    draw_what_is_checked(canvas, free_area, model);
 }
 
 /// Draws the path of an alert from the checks through the leader to the receivers. Returns the area below.
@@ -107,9 +101,8 @@ struct SentMessage<'a> {
     text: &'a str,
 }
 
-/// Draws a title and the newest messages to all receivers. The messages take at most half of the area's lines. Returns
-/// the area below.
-fn draw_sent_messages(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) -> Rect {
+/// Draws the newest messages to all receivers.
+fn draw_sent_messages(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) {
     let mut messages = Vec::new();
     for receiver in &monitoring.receivers {
         for (at_ms, text) in model.activity.deliveries(&receiver.name) {
@@ -117,53 +110,25 @@ fn draw_sent_messages(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monito
         }
     }
     if messages.is_empty() || area.height <= TITLE_HEIGHT {
-        return area;
+        return;
     }
     messages.sort_by_key(|message| Reverse(message.at_ms));
 
     let mut rows = Vec::new();
-    for SentMessage { at_ms, receiver, text } in messages.into_iter().take((area.height / 2).into()) {
+    for SentMessage { at_ms, receiver, text } in messages.into_iter().take(area.height.into()) {
         rows.push(vec![dim(time::clock_or_day(model.now_ms, at_ms)), plain(receiver), plain(text)]);
     }
     let inner = canvas.section(area, "Messages sent", dim("those that this console has seen"));
     table::draw(canvas, inner, &vec![Column::untitled(); 3], &rows);
-    below(inner, to_u16(rows.len()) + BLANK_LINE)
 }
 
-/// Draws the findings that need attention now. Returns the area below.
-fn draw_current_findings(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
-    let findings = lists::table(model, ListId::Attention);
-    list::draw_static(canvas, area, "What needs attention now", Text::default(), &findings)
-}
-
-/// Explains the kinds of receivers, if all of them fit. Returns the area below.
-fn draw_receiver_kinds(canvas: &mut Canvas<'_>, area: Rect) -> Rect {
+/// Explains the kinds of receivers, if all of them fit.
+fn draw_receiver_kinds(canvas: &mut Canvas<'_>, area: Rect) {
     let rows = RECEIVER_KINDS.map(|(kind, effect)| vec![plain(kind), dim(effect)]);
-    if area.height < TITLE_HEIGHT + to_u16(rows.len()) {
-        return area;
+    if area.height >= TITLE_HEIGHT + to_u16(rows.len()) {
+        let inner = canvas.section(area, "Where alerts can go", Text::default());
+        table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
     }
-    let inner = canvas.section(area, "Where alerts can go", Text::default());
-    table::draw(canvas, inner, &[Column::untitled(), Column::untitled()], &rows);
-    below(inner, to_u16(rows.len()) + BLANK_LINE)
-}
-
-/// Lists what each check verifies, in as many columns and lines as fit.
-fn draw_what_is_checked(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    if area.height < MIN_GOALS_HEIGHT {
-        return;
-    }
-    let checks = Check::ALL.iter().filter(|check| check.applies_to(&model.cluster));
-    let goals: Vec<Text> = checks.map(|check| line(symbol::NOTHING) + dim(format!(" {}", check.goal()))).collect();
-    let column_count = usize::from(area.width / GOAL_WIDTH).max(1);
-    let max_rows = usize::from(area.height - TITLE_HEIGHT);
-    let rows: Vec<Vec<Text>> = goals.chunks(column_count).take(max_rows).map(<[Text]>::to_vec).collect();
-
-    let note = match goals.len().saturating_sub(max_rows * column_count) {
-        0 => Text::default(),
-        hidden_count => dim(format!("{hidden_count} more in Health")),
-    };
-    let inner = canvas.section(area, "What should be true, and is checked", note);
-    table::draw(canvas, inner, &vec![Column::untitled(); column_count], &rows);
 }
 
 /// Draws a time line for each receiver, and below them time lines for the most important findings.

@@ -11,7 +11,7 @@ use crate::rows::lists::secrets::secret::config_lines;
 use crate::screens::parts::layout::{BLANK_LINE, MARGIN, TITLE_HEIGHT, content_width, first_lines};
 use crate::screens::{Canvas, secret};
 use crate::theme::{Tint, Tone, symbol};
-use crate::widgets::{Text, bad, below, dim, good, line, plain, to_u16};
+use crate::widgets::{Text, bad, below, dim, good, key, line, plain, to_u16};
 
 /// If a config's text has to be scrolled to show its first changed line, this many unchanged lines stay visible above
 /// it.
@@ -32,7 +32,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, config: Option<&
     let text_area = first_lines(area, area.height - readers_height);
     let text_height = if let Some(difference) = model.config_text.as_ref().and_then(|text| text.difference.as_ref()) {
         let title = format!("Changes from v{} to v{}", difference.since_version, config.current);
-        let inner = canvas.section(text_area, title, changed_line_counts(difference));
+        let keys = key(format!("{} {}", symbol::LEFT, symbol::RIGHT)) + dim(" other versions   ");
+        let keys = if config.versions.len() > 2 { keys } else { Text::default() };
+        let inner = canvas.section(text_area, title, keys + changed_line_counts(difference));
         draw_difference(canvas, inner, difference)
     } else {
         let title = format!("Text of v{}", config.current);

@@ -25,6 +25,7 @@ pub fn has_full_width_charts(screen: &ScreenId) -> bool {
     matches!(
         screen,
         ScreenId::Alerts
+            | ScreenId::Audit(_)
             | ScreenId::Backups
             | ScreenId::Configs
             | ScreenId::Environments

@@ -6,7 +6,6 @@ use std::collections::BTreeSet;
 use ratatui::layout::{Rect, Size};
 use wardroom_api::v1::{FileRecord, Node, Role, Service, Task};
 use wardroom_spec::config_name::display_name;
-use wardroom_view::history::index;
 use wardroom_view::managers::{Quorum, is_learner};
 use wardroom_view::order::Natural;
 use wardroom_view::{Capabilities, evidence, format, members, secrets};
@@ -16,7 +15,6 @@ use crate::model::{ListId, Model};
 use crate::rows::details::wrapped;
 use crate::rows::lists::cluster::files::{self, File, FileState};
 use crate::rows::lists::cluster::{nodes, raft, uptime};
-use crate::rows::lists::monitoring::audit;
 use crate::rows::lists::services::tasks::{recent_period, task_status};
 use crate::rows::selection;
 use crate::screens::parts::layout::{
@@ -271,13 +269,6 @@ fn quorum_without(model: &Model, node: &Node) -> Text {
 /// Draws the newest audit records by or about a worker. For a manager, which stores every change in its log, draws the
 /// newest changes of the whole cluster.
 fn draw_latest_records(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
-    if !node.runs_tasks {
-        tasks::draw_latest_records(canvas, area, model, "Latest in its log", |record| {
-            !index::is_routine(record) && !audit::is_automatic_rotation(record)
-        });
-        return;
-    }
-
     // A receipt is a worker's report about one file. A rotation causes three for each file, which would crowd out all
     // other records, so only the newest receipt of each file is listed.
     let mut listed_files = BTreeSet::new();

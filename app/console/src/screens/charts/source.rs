@@ -16,9 +16,9 @@ use crate::rows::lists::secrets::sources::{
     failure_cause, first_sourced_secrets, next_sync, path_in_source, source_properties, sourced_secret_ids,
 };
 use crate::rows::lists::secrets::versions::history_table;
+use crate::screens::Canvas;
 use crate::screens::parts::layout::{BLANK_LINE, BORDER, table_height};
 use crate::screens::parts::{details, list};
-use crate::screens::{Canvas, map};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Hint, Track};
 use crate::widgets::{Border, Column, Text, accent, below, dim, good, plain, table, warning};
@@ -67,9 +67,6 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, source: Option<&
     let has_more_secrets = synced_secrets.len() < sourced_secret_ids(model, source).len();
     let title = if has_more_secrets { "History of these secrets" } else { "History" };
     list::draw_static_filling(canvas, free_area, title, Text::default(), &history_table(model, &synced_secrets));
-    if let [only_secret] = synced_secrets.as_slice() {
-        map::draw_in_free_space(canvas, area, model, only_secret);
-    }
 }
 
 /// Draws the lifetime of each value that expires, if all of them fit. Returns the area below.

@@ -23,7 +23,7 @@ use crate::screens::parts::{list, tabs};
 use crate::screens::{Canvas, map};
 use crate::theme::{Tone, symbol};
 use crate::widgets::table::Heading;
-use crate::widgets::{SafeText, Text, bad, below, dim, good, heading, plain, strong, styled, to_u16, warning};
+use crate::widgets::{SafeText, Text, bad, below, dim, good, heading, line, plain, strong, styled, to_u16, warning};
 
 /// A value is shown as a row of dots whose length is proportional to its size. This is the number of dots for the
 /// largest value.
@@ -41,6 +41,7 @@ const EMPTY_LIST_HEIGHT: u16 = 3;
 /// The index of the environment, usually production, with which the others are compared. Its column never scrolls.
 const REFERENCE_ENVIRONMENT: usize = 0;
 const FIRST_SCROLLING_ENVIRONMENT: usize = 1;
+const MAX_HEADING_LINES: u16 = 4;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let environments = &model.screen_cache.environments;
@@ -57,9 +58,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
     let inner =
         tabs::draw_section(canvas, area, model, summary(model, list), list::is_focused(model, ListId::Variables));
-    let full_grid_height = to_u16(list.keys.len()).saturating_add(HEADINGS_HEIGHT);
+    let full_grid_height = to_u16(list.keys.len()).saturating_add(heading_lines(environments, inner.width));
     let has_many_variables = environments.variables.len() > usize::from(inner.height / 2);
-    if inner.width >= WIDEST && has_many_variables {
+    if inner.width >= WIDEST && has_many_variables && heading_lines(environments, lists_width(inner.width)) == 1 {
         // The preview goes beside the grid, and the legend gets one line below it.
         let [left, right] = split_columns(inner, lists_width(inner.width));
         let grid_height = full_grid_height.min(left.height.saturating_sub(BLANK_LINE + 1));
@@ -136,13 +137,26 @@ fn environment_index(column: &Heading) -> usize {
     column.column - 1
 }
 
+fn name_width(environments: &Environments, grid_width: u16) -> u16 {
+    let longest_name = environments.variables.keys().map(String::len).max().unwrap_or(0).max("VARIABLE".len());
+    to_u16(longest_name).min(grid_width / 3)
+}
+
+/// The number of lines over which the names of the environments are staggered, so that all of them fit.
+fn heading_lines(environments: &Environments, grid_width: u16) -> u16 {
+    let bounds = 0..grid_width.saturating_sub(name_width(environments, grid_width) + COLUMN_GAP + 2 * MARGIN);
+    let count = environments.names.len();
+    let all_fit = |lines: &u16| place_columns(environments, 0..count, bounds.clone(), *lines).len() == count;
+    (1..MAX_HEADING_LINES).find(all_fit).unwrap_or(MAX_HEADING_LINES)
+}
+
 /// Draws the names of the variables, a column of symbols for each environment that fits, and then the services that
 /// use each variable if there is space left.
 fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
     let environments = &model.screen_cache.environments;
     let selected_environment = variables::selected_column(model);
-    let longest_name = environments.variables.keys().map(String::len).max().unwrap_or(0).max("VARIABLE".len());
-    let name_width = to_u16(longest_name).min(area.width / 2);
+    let name_width = name_width(environments, area.width);
+    let lines = heading_lines(environments, area.width);
     let columns_x = area.x + MARGIN + name_width + COLUMN_GAP;
     let right = area.right().saturating_sub(MARGIN);
 
@@ -151,19 +165,24 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
     let enabled_environments: Vec<usize> = (0..environments.names.len())
         .filter(|index| *index == selected_environment || !hidden_titles.contains(&environments.names[*index]))
         .collect();
-    let columns = scroll_columns(environments, &enabled_environments, list, selected_environment, columns_x..right);
+    let columns =
+        scroll_columns(environments, &enabled_environments, list, selected_environment, columns_x..right, lines);
     let columns_end = match columns.last() {
         Some(last_column) => last_column.x.end + COLUMN_GAP,
         None => columns_x,
     };
+    let last_name_end =
+        columns.last().map(|last| last.x.start + label_width(environments, environment_index(last), lines));
+    let columns_end = columns_end.max(last_name_end.unwrap_or(0));
     let readers_x = columns_end + COLUMN_GAP;
     // The services take the place of the scroll hint, which is not needed if all environments fit.
     let all_environments_fit = columns.len() == enabled_environments.len();
     let has_space_for_readers = all_environments_fit && columns_end + SCROLL_HINT_WIDTH < right;
     let has_readers = has_space_for_readers && !hidden_titles.iter().any(|title| title == USED_BY);
 
+    draw_environment_headings(canvas, first_lines(area, lines), environments, &columns, selected_environment);
+    let area = below(area, lines - 1);
     canvas.text((area.x + MARGIN, area.y), name_width, heading("VARIABLE"));
-    draw_environment_headings(canvas, area.y, environments, &columns, selected_environment);
     if has_readers {
         canvas.text((readers_x, area.y), right - readers_x, heading(USED_BY));
     } else {
@@ -188,7 +207,7 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
         for column in &columns {
             let index = environment_index(column);
             let symbol = presence_symbol(environments.presence(variable, &environments.names[index]));
-            let centre_x = column.x.start + to_u16(column.x.len().saturating_sub(1)) / 2;
+            let centre_x = column.x.start + if lines == 1 { to_u16(column.x.len().saturating_sub(1)) / 2 } else { 0 };
             if is_selected && index == selected_environment {
                 draw_selected_cell(canvas, (centre_x, row.y), symbol, Tone::Key);
             } else {
@@ -199,22 +218,26 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
     canvas.geometry.viewport(ListId::Variables, list).columns.headings = columns;
 }
 
-/// Centres the name of each environment above its column. Two are bold: the selected environment, and the reference
+/// Draws the name of each environment above its column. Two are bold: the selected environment, and the reference
 /// environment, with which the others are compared.
 fn draw_environment_headings(
     canvas: &mut Canvas<'_>,
-    y: u16,
+    area: Rect,
     environments: &Environments,
     columns: &[Heading],
     selected_environment: usize,
 ) {
-    for column in columns {
+    for (column, y) in columns.iter().zip((area.y..area.bottom()).cycle()) {
         let index = environment_index(column);
         let name = &environments.names[index];
         let title =
             if index == REFERENCE_ENVIRONMENT || index == selected_environment { strong(name) } else { heading(name) };
-        let indent = to_u16(column.x.len().saturating_sub(title.width())) / 2;
-        canvas.text((column.x.start + indent, y), to_u16(column.x.len()), title);
+        let (x, title) = if area.height == 1 {
+            (column.x.start + to_u16(column.x.len().saturating_sub(title.width())) / 2, title)
+        } else {
+            (column.x.start, line(symbol::CORNERS[0]) + title)
+        };
+        canvas.text((x, y), area.right().saturating_sub(x), title);
     }
 }
 
@@ -229,8 +252,9 @@ fn scroll_columns(
     list: &List,
     selected: usize,
     bounds: Range<u16>,
+    lines: u16,
 ) -> Vec<Heading> {
-    let all_columns = place_columns(environments, enabled.iter().copied(), bounds.clone());
+    let all_columns = place_columns(environments, enabled.iter().copied(), bounds.clone(), lines);
     if all_columns.len() == enabled.len() {
         return all_columns;
     }
@@ -246,13 +270,13 @@ fn scroll_columns(
     let min_first = previous_first.clamp(FIRST_SCROLLING_ENVIRONMENT, max_first);
     for first in min_first..=max_first {
         let indexes = enabled.iter().copied().filter(|index| *index == REFERENCE_ENVIRONMENT || *index >= first);
-        let columns = place_columns(environments, indexes, bounds.clone());
+        let columns = place_columns(environments, indexes, bounds.clone(), lines);
         if columns.iter().any(|column| environment_index(column) == selected) {
             return columns;
         }
     }
     // The selected environment does not fit next to the reference, so it is shown alone.
-    place_columns(environments, [selected].into_iter(), bounds)
+    place_columns(environments, [selected].into_iter(), bounds, lines)
 }
 
 /// Places the columns of these environments from left to right, until one does not fit within `bounds`.
@@ -260,19 +284,30 @@ fn place_columns(
     environments: &Environments,
     indexes: impl Iterator<Item = usize>,
     bounds: Range<u16>,
+    lines: u16,
 ) -> Vec<Heading> {
     let mut columns = Vec::new();
     let mut x = bounds.start;
-    for index in indexes {
-        let width = to_u16(environments.names[index].len()).max(MIN_COLUMN_WIDTH).min(to_u16(bounds.len()));
-        if x + width > bounds.end {
+    // Where the next name may start on each line.
+    let mut free_x = vec![x; lines.into()];
+    for (index, line) in indexes.zip((0..free_x.len()).cycle()) {
+        let label_width = label_width(environments, index, lines).min(to_u16(bounds.len()));
+        let width = if lines == 1 { label_width } else { 1 };
+        x = x.max(free_x[line]);
+        if x + label_width > bounds.end {
             break;
         }
+        free_x[line] = x + label_width + 1;
         // Column 0 of the list holds the names of the variables.
         columns.push(Heading { x: x..x + width, column: index + 1 });
-        x += width + COLUMN_GAP;
+        x += (width + COLUMN_GAP).max(label_width / lines);
     }
     columns
+}
+
+/// The width of an environment's name, which begins with a corner if the names are staggered over several lines.
+fn label_width(environments: &Environments, index: usize, lines: u16) -> u16 {
+    (to_u16(environments.names[index].len()) + u16::from(lines > 1)).max(MIN_COLUMN_WIDTH)
 }
 
 /// Returns a hint such as `3 more ▶` that says how many environments are scrolled out of view on each side.

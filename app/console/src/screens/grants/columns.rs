@@ -12,7 +12,6 @@ use wardroom_view::format;
 
 use super::labels::{self, CORNER_WIDTH, Label, Name};
 use crate::model::{List, ListId, Model};
-use crate::rows::lists::services::stacks;
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{COLUMN_GAP, MARGIN};
 use crate::theme::{Tone, symbol};
@@ -22,8 +21,11 @@ use crate::widgets::{SafeText, Text, dim, line, strong, styled, to_u16};
 /// column. The names are staggered over several lines, and need fewer lines if the columns are further apart.
 const COLUMN_DISTANCES: [u16; 4] = [4, 6, 8, 12];
 const MAX_NAME_LINES: u16 = 8;
-/// The distance between columns that are grouped by stack.
+/// Placing a name takes time, and no screen has room for more names than this.
+const MAX_LABELS: usize = 32;
+/// The least and the greatest distance between columns that are grouped by stack.
 const GROUPED_COLUMN_DISTANCE: usize = 2;
+const MAX_GROUPED_COLUMN_DISTANCE: usize = 8;
 /// The extra gap in the grant matrix between the service columns of one stack and those of the next.
 const STACK_GAP: usize = 1;
 /// The width that is kept free on the right to count the services that are scrolled out of view.
@@ -32,8 +34,15 @@ const GUTTER_WIDTH: u16 = 12;
 const LAST_COLUMN_WIDTH: u16 = 3;
 
 pub struct Column<'a> {
-    pub service: &'a Service,
+    /// One service, or all services of a folded stack.
+    pub services: Vec<&'a Service>,
     pub x: u16,
+}
+
+impl Column<'_> {
+    fn stack(&self) -> Option<&str> {
+        format::stack_name(self.services[0])
+    }
 }
 
 pub struct Columns<'a> {
@@ -84,7 +93,7 @@ impl<'a> Columns<'a> {
         let mut names = Vec::new();
         for (column, service) in services.iter().enumerate() {
             let x = left + to_u16(column) * distance;
-            visible.push(Column { service, x });
+            visible.push(Column { services: vec![service], x });
             names.push(Name { column, x, width: to_u16(SafeText::new(format::service_name(service)).width()) });
         }
 
@@ -97,7 +106,8 @@ impl<'a> Columns<'a> {
         Some(Self { visible, hidden_left: 0, hidden_right: 0, selected, name_lines, all_labels, area })
     }
 
-    /// Places narrow columns with a gap after each stack, and scrolls them sideways if they do not all fit.
+    /// Places narrow columns with a gap after each stack. If they do not all fit, each stack but that of the selected
+    /// service is folded into one column. If that is not enough, the columns scroll sideways.
     fn grouped_by_stack(
         canvas: &mut Canvas<'_>,
         area: Rect,
@@ -106,43 +116,56 @@ impl<'a> Columns<'a> {
         services: &[&'a Service],
         selected: Option<usize>,
     ) -> Self {
+        let mut view_width = usize::from(area.right().saturating_sub(left + MARGIN));
+        let selected = selected.map(|index| services[index]);
+        let stacks: Vec<&[&Service]> =
+            services.chunk_by(|a, b| format::stack_name(a) == format::stack_name(b)).collect();
+        let all_fit = services.len() * GROUPED_COLUMN_DISTANCE + stacks.len() * STACK_GAP <= view_width;
+        let is_open = |stack: &[&Service]| {
+            all_fit || selected.is_some_and(|selected| stack.iter().any(|service| service.id == selected.id))
+        };
+
+        // Spare width spreads the columns, so that more names fit above them.
+        let column_count: usize = stacks.iter().map(|stack| if is_open(stack) { stack.len() } else { 1 }).sum();
+        let distance = view_width.saturating_sub(stacks.len() * STACK_GAP) / column_count.max(1);
+        let distance = distance.clamp(GROUPED_COLUMN_DISTANCE, MAX_GROUPED_COLUMN_DISTANCE);
         // Compute the offset of each column as if the screen were wide enough for all of them.
-        let mut offsets = Vec::new();
+        let mut columns: Vec<(usize, &[&Service])> = Vec::new();
         let mut total_width = 0;
-        let mut selected_stack_cells = 0..0;
-        for stack in services.chunk_by(|a, b| stacks::stack_name(a) == stacks::stack_name(b)) {
-            let stack_cells = total_width..total_width + stack.len() * GROUPED_COLUMN_DISTANCE;
-            let stack_indexes = offsets.len()..offsets.len() + stack.len();
-            if selected.is_some_and(|index| stack_indexes.contains(&index)) {
-                selected_stack_cells = stack_cells.clone();
+        let mut is_open_service = Vec::new();
+        for stack in stacks {
+            is_open_service.resize(is_open_service.len() + stack.len(), is_open(stack));
+            for members in stack.chunks(if is_open(stack) { 1 } else { stack.len() }) {
+                columns.push((total_width, members));
+                total_width += distance;
             }
-            total_width = stack_cells.end + STACK_GAP;
-            offsets.extend(stack_cells.step_by(GROUPED_COLUMN_DISTANCE));
+            total_width += STACK_GAP;
         }
-        let mut view_width = usize::from(area.right().saturating_sub(left));
         if total_width > view_width {
             view_width = view_width.saturating_sub(GUTTER_WIDTH.into()).max(1);
         }
 
-        // Bring the whole stack of the selected service into view if it fits, and in any case the service itself.
         // Here the viewport scrolls over screen cells, not over the rows of a list.
+        let selected =
+            selected.and_then(|selected| columns.iter().position(|(_, members)| members[0].id == selected.id));
         let viewport = canvas.geometry.viewport(ListId::Matrix, list);
-        if selected_stack_cells.len() <= view_width {
-            viewport.scroll_to(Some(selected_stack_cells.end.saturating_sub(1)), total_width, view_width);
-            viewport.scroll_to(Some(selected_stack_cells.start), total_width, view_width);
-        }
-        let view_start = viewport.scroll_to(selected.map(|index| offsets[index]), total_width, view_width);
-        let first = offsets.partition_point(|offset| *offset < view_start);
-        let end = offsets.partition_point(|offset| *offset < view_start + view_width);
+        let view_start = viewport.scroll_to(selected.map(|index| columns[index].0), total_width, view_width);
+        let first = columns.partition_point(|(offset, _)| *offset < view_start);
+        let end = columns.partition_point(|(offset, _)| *offset < view_start + view_width);
+        let service_count = |columns: &[(usize, &[&Service])]| columns.iter().map(|(_, members)| members.len()).sum();
+        let (hidden_left, hidden_right): (usize, usize) =
+            (service_count(&columns[..first]), service_count(&columns[end..]));
         // Record which services are visible. They are columns, so they have no screen lines that a click could select.
-        viewport.set_lines(Rect::default(), first..end);
+        let is_unfolded = |index: &usize| is_open_service[*index];
+        viewport.set_lines(Rect::default(), (hidden_left..services.len() - hidden_right).filter(is_unfolded));
 
-        let visible = (first..end)
-            .map(|index| Column { service: services[index], x: left + to_u16(offsets[index] - view_start) });
+        let visible = columns[first..end]
+            .iter()
+            .map(|(offset, members)| Column { services: members.to_vec(), x: left + to_u16(offset - view_start) });
         Self {
             visible: visible.collect(),
-            hidden_left: first,
-            hidden_right: services.len() - end,
+            hidden_left,
+            hidden_right,
             selected: selected.map(|index| index - first),
             name_lines: name_lines_when_grouped(area),
             all_labels: Vec::new(),
@@ -193,7 +216,7 @@ impl<'a> Columns<'a> {
     }
 
     /// Draws the service names above the columns. `granted_columns` are the columns that have a grant in the selected
-    /// row. If the columns are grouped by stack, only those and the selected column are named.
+    /// row. If the columns are grouped by stack, those and the selected column are named first.
     pub fn draw(&self, canvas: &mut Canvas<'_>, granted_columns: &BTreeSet<usize>) {
         if !self.is_grouped_by_stack() {
             self.draw_labels(canvas, &self.all_labels, self.area.y + self.height());
@@ -201,7 +224,9 @@ impl<'a> Columns<'a> {
         }
 
         // Names are placed in this order until space runs out, so put the selected column first.
-        let other_columns = granted_columns.iter().copied().filter(|column| !self.is_selected(*column));
+        let ungranted_columns = (0..self.visible.len()).filter(|column| !granted_columns.contains(column));
+        let other_columns = granted_columns.iter().copied().chain(ungranted_columns);
+        let other_columns = other_columns.filter(|column| !self.is_selected(*column)).take(MAX_LABELS);
         let names = self.selected.into_iter().chain(other_columns).map(|column| Name {
             column,
             x: self.visible[column].x,
@@ -220,19 +245,23 @@ impl<'a> Columns<'a> {
     /// Returns the service name to show above a column. If the columns are grouped by stack, the stack's prefix is
     /// removed to save space, except from the selected service.
     fn service_name(&self, column: usize) -> SafeText {
-        let Column { service, x } = self.visible[column];
+        let Column { services, x } = &self.visible[column];
+        let name = format::service_name(services[0]);
         if !self.is_grouped_by_stack() {
-            return SafeText::new(format::service_name(service));
+            return SafeText::new(name);
         }
-        let omitted_stack = if self.is_selected(column) { None } else { stacks::stack_name(service) };
-        let name = stacks::strip_stack_prefix(omitted_stack, format::service_name(service));
+        let stack = self.visible[column].stack();
+        let name = match services.len() {
+            1 => format::strip_stack_prefix(stack.filter(|_| !self.is_selected(column)), name).to_owned(),
+            count => format!("{} {}{count}", stack.unwrap_or("no stack"), symbol::TIMES),
+        };
 
         let bounds = label_bounds(self.area);
         // The label may extend to either side of its column, and includes the column's own cell.
         let space_on_left = (x + 1).saturating_sub(bounds.start);
-        let space_on_right = bounds.end.saturating_sub(x);
+        let space_on_right = bounds.end.saturating_sub(*x);
         let max_name_width = space_on_left.max(space_on_right).saturating_sub(CORNER_WIDTH);
-        SafeText::new(name).tail(max_name_width.into())
+        SafeText::from(name).cut_middle(max_name_width.into())
     }
 
     /// Draws each service name, and a vertical line from the name down to its column. The lines end just above screen
@@ -263,16 +292,20 @@ impl<'a> Columns<'a> {
     /// if one of the stack's columns is in `granted_columns`.
     fn draw_stack_names(&self, canvas: &mut Canvas<'_>, y: u16, granted_columns: &BTreeSet<usize>) {
         let mut first_column = 0;
-        for stack in self.visible.chunk_by(|a, b| stacks::stack_name(a.service) == stacks::stack_name(b.service)) {
+        for stack in self.visible.chunk_by(|a, b| a.stack() == b.stack()) {
             let columns = first_column..first_column + stack.len();
             first_column = columns.end;
             let has_grant = granted_columns.range(columns).next().is_some();
 
-            let width = stack.len() * GROUPED_COLUMN_DISTANCE;
-            let name = SafeText::new(stacks::stack_name(stack[0].service).unwrap_or("no stack")).cut(width);
+            // A folded stack shows as much of its name as fits before the next column.
+            let last_x = stack[stack.len() - 1].x;
+            let end_x =
+                self.visible.get(first_column).map_or(last_x + to_u16(GROUPED_COLUMN_DISTANCE), |next| next.x - 1);
+            let width = usize::from(end_x - stack[0].x);
+            let name = SafeText::new(stack[0].stack().unwrap_or("no stack")).cut(width);
             // The horizontal line starts one space after the name, and ends above the stack's last column.
             let rule_start = name.width() + 1;
-            let rule_end = width - 1;
+            let rule_end = usize::from(last_x - stack[0].x) + 1;
             let rule = symbol::RULE.to_string().repeat(rule_end.saturating_sub(rule_start));
             let name = if has_grant { strong(name) } else { dim(name) };
             let rule = if rule.is_empty() { Text::default() } else { line(format!(" {rule}")) };

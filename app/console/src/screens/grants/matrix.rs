@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use ratatui::layout::Rect;
-use wardroom_api::v1::Task;
+use wardroom_api::v1::{Service, Task};
 use wardroom_view::format;
 
 use super::cell::{CellState, active_tasks};
@@ -224,9 +224,11 @@ fn build_rows<'a>(
     keys: &'a [String],
 ) -> Vec<Row<'a>> {
     let listed_services: BTreeSet<&String> = services.keys.iter().collect();
-    let column_of_service: BTreeMap<&String, usize> =
-        columns.visible.iter().enumerate().map(|(index, column)| (&column.service.id, index)).collect();
-    let mut tasks_by_column: BTreeMap<usize, Vec<&Task>> = BTreeMap::new();
+    let mut column_of_service: BTreeMap<&String, (usize, &Service)> = BTreeMap::new();
+    for (index, column) in columns.visible.iter().enumerate() {
+        column_of_service.extend(column.services.iter().map(|service| (&service.id, (index, *service))));
+    }
+    let mut tasks_by_service: BTreeMap<&String, Vec<&Task>> = BTreeMap::new();
 
     let mut rows = Vec::new();
     for key in keys {
@@ -236,13 +238,15 @@ fn build_rows<'a>(
         let row_secrets = if secrets.open_folds.contains(key) { Vec::new() } else { secrets_of_row(model, key) };
         for secret in row_secrets {
             for service_id in granted_or_marked_services(model, &secret.id).filter(|id| listed_services.contains(id)) {
-                let Some(&column) = column_of_service.get(service_id) else {
+                let Some(&(column, service)) = column_of_service.get(service_id) else {
                     hidden_services.insert(service_id);
                     continue;
                 };
-                let tasks = tasks_by_column.entry(column).or_insert_with(|| active_tasks(&model.cluster, service_id));
-                let state = CellState::new(model, columns.visible[column].service, tasks, secret);
-                // In the row of a closed group, several secrets share the cell. It shows the most notable state.
+                let tasks =
+                    tasks_by_service.entry(service_id).or_insert_with(|| active_tasks(&model.cluster, service_id));
+                let state = CellState::new(model, service, tasks, secret);
+                // A closed group of secrets or a folded stack has several grants in one cell. It shows
+                // the most notable state.
                 let cell = cells.entry(column).or_insert(state);
                 *cell = state.max(*cell);
             }

@@ -41,6 +41,10 @@ pub fn height(model: &Model, area: Rect) -> u16 {
     to_u16(line_count.max(1)).saturating_add(TITLE_HEIGHT)
 }
 
+pub fn has_finding_worse_than(model: &Model, severity: Severity) -> bool {
+    model.problems.iter().any(|finding| finding.severity < severity)
+}
+
 fn finding_text(finding: &ClusterFinding) -> String {
     if finding.severity == Severity::Advice { format!("advice: {}", finding.what) } else { finding.text() }
 }
@@ -60,8 +64,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let expanded_row = has_focus.then_some(selected_row);
     let visible_findings = lay_out(&findings, first_row, expanded_row, text_width, height);
 
-    let has_only_advice = model.problems.iter().all(|finding| finding.severity == Severity::Advice);
-    let title = if has_only_advice { "Nothing needs attention" } else { "Needs attention" };
+    let title =
+        if has_finding_worse_than(model, Severity::Advice) { "Needs attention" } else { "Nothing needs attention" };
     let hidden_count = findings.len() - visible_findings.len();
     let inner = canvas.focusable_section(area, strong(title), title_note(model, hidden_count, area.width), has_focus);
 

@@ -168,8 +168,7 @@ pub fn other_files_note(context: &DrawContext<'_>, distribution: &Distribution<'
     }
 }
 
-/// Draws the tasks inside a worker's card. If the focus is on this worker, it also records which task is on which line,
-/// so that the mouse can select them.
+/// Draws the tasks inside a worker's card, and records which task is on which line, for the mouse.
 fn draw_tasks(
     canvas: &mut Canvas<'_>,
     area: Rect,
@@ -179,8 +178,7 @@ fn draw_tasks(
     listed_files: ListedFiles,
 ) {
     let model = context.model;
-    let has_focus_within = context.has_focus_within(node);
-    let has_focus = has_focus_within && model.focused_list() == ListId::MachineTasks;
+    let has_focus = context.has_focus_within(node) && model.focused_list() == ListId::MachineTasks;
     let selected_index = match model.selected(ListId::MachineTasks) {
         Some(id) if has_focus => tasks.iter().position(|task| task.id == id),
         _ => None,
@@ -197,7 +195,6 @@ fn draw_tasks(
         lines.push(Line { left, right: Text::default(), tint: None, task_index: None });
     }
     let x = area.x + MARGIN;
-    let mut task_of_line = Vec::new();
     let mut current_task = None;
     for (y, line) in (area.y..area.bottom()).zip(lines) {
         let right_x = canvas.text_right_aligned((x, y), content_width(area), line.right);
@@ -220,11 +217,8 @@ fn draw_tasks(
         }
         // A click on the line of a file selects the task above it.
         if let Some(index) = current_task {
-            task_of_line.push(index);
+            canvas.geometry.tasks.push((line_at(area, y), tasks[index].id.to_owned()));
         }
-    }
-    if has_focus_within && let Some(list) = model.list(ListId::MachineTasks) {
-        canvas.geometry.viewport(ListId::MachineTasks, list).set_lines(area, task_of_line);
     }
 }
 
@@ -379,7 +373,7 @@ fn file_status(context: &DrawContext<'_>, file: &File<'_>) -> Text {
         (FileState::Unknown, _) => dim("had"),
         (FileState::Unanswered, _) => dim("not confirmed"),
         (FileState::Arriving, _) => accent("receiving"),
-        (FileState::Monitored, _) => accent("monitored"),
+        (FileState::Watched, _) => accent("watched"),
         (FileState::Stopping, _) => accent(files::stopping_label(view, &file.file_record.secret_id)),
         (FileState::Old, _) if files::is_pinned(view, file.file_record) => warning("pinned"),
         (FileState::Old, _) => warning("old version"),

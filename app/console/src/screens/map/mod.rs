@@ -2,11 +2,13 @@
 //! is.
 //!
 //! `managers` and `workers` draw the machines, `card` draws one worker with its tasks, and `wires` draws the
-//! connections and the values that travel on them. `swarms` draws the synced Docker Swarms. `secrets` is the column
-//! beside the map, and `attention` and `latest` are the sections below it.
+//! connections and the values that travel on them. `swarms` draws the synced Docker Swarms. `secrets` and
+//! `first_steps` are the column beside the map, `headline` is above it, and `attention` and `latest` are below it.
 
 mod attention;
 mod card;
+mod first_steps;
+mod headline;
 mod latest;
 mod managers;
 mod secrets;
@@ -15,27 +17,24 @@ mod wires;
 mod workers;
 
 use ratatui::layout::{Margin, Rect, Size};
-use wardroom_api::v1::{Node, Rotation, RotationPhase, Secret};
+use wardroom_api::Severity;
+use wardroom_api::v1::{Node, Rotation, Secret};
 use wardroom_spec::config_name::display_name;
-use wardroom_view::copies::swarm;
 use wardroom_view::{format, members, rotations};
 
 use super::Canvas;
 use super::parts::layout::{
     MARGIN, blank_line_if, content_width, first_lines, free_space, split_columns, table_height,
 };
-use super::parts::text::first_that_fits;
-use super::parts::{list, tabs, tips};
+use super::parts::{list, tabs};
 use crate::model::map::{Machine, MachineArea};
 use crate::model::motion::{Motion, Progress};
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
 use crate::rows::lists;
-use crate::rows::lists::cluster::files::{Distribution, File, FileState};
+use crate::rows::lists::cluster::files::{Distribution, File};
 use crate::rows::lists::cluster::{machines, memory};
-use crate::theme::{Tone, symbol};
-use crate::widgets::text::bar_with_pending;
-use crate::widgets::{Text, bad, below, dim, plain, strong};
+use crate::widgets::{Text, below, dim};
 
 /// If the screen has at least this many lines, the map has blank lines between its parts, and shows more detail.
 const MIN_SPACIOUS_HEIGHT: u16 = 28;
@@ -44,8 +43,6 @@ const MIN_MACHINES_SIZE: Size = Size::new(34, 9);
 /// On a tall screen, the "Needs attention" section below the map gets at least this many lines, even if there are few
 /// findings.
 const MIN_SPACIOUS_FINDINGS_HEIGHT: u16 = 6;
-/// The width of the title line that is kept for the names of the tabs.
-const TABS_WIDTH: u16 = 36;
 
 /// Other screens show a map of their secret below their own content, if they have at least this much space left.
 const MIN_EMBEDDED_SIZE: Size = Size::new(80, 13);
@@ -118,16 +115,19 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         is_spacious: area.height >= MIN_SPACIOUS_HEIGHT,
     };
     let map_has_focus = model.focused_list() != ListId::Attention;
-    let mut area = tabs::draw_section(canvas, area, model, headline(&context, area.width), map_has_focus);
-    if model.is_first_visit() {
-        canvas.lines(area, [plain(tips::PRODUCT_SUMMARY)]);
-        area = below(area, 1);
-    }
+    let area = tabs::draw_section(canvas, area, model, headline::text(&context, area.width), map_has_focus);
     let gap = blank_line_if(context.is_spacious);
     let area = below(area, gap);
 
     let max_findings_height = if map_has_focus { area.height / 4 } else { area.height / 2 };
     let mut findings_height = attention::height(model, area).min(max_findings_height);
+    // Advice about backups, or a notice that a new secret is unused, would distract from the first steps.
+    let hides_findings =
+        model.first_steps().is_some() && map_has_focus && !attention::has_finding_worse_than(model, Severity::Notice);
+    if hides_findings {
+        draw_secrets_and_machines(canvas, area, &context);
+        return;
+    }
     if context.is_spacious {
         findings_height = findings_height.max(MIN_SPACIOUS_FINDINGS_HEIGHT);
     }
@@ -165,6 +165,7 @@ pub fn draw_in_free_space(canvas: &mut Canvas<'_>, screen_area: Rect, model: &Mo
     draw_machines(canvas, inner.inner(Margin::new(MARGIN, 0)), &context);
     // The machines of an embedded map cannot be selected with keys or clicks.
     canvas.geometry.machines.clear();
+    canvas.geometry.tasks.clear();
 }
 
 /// Draws the column of secrets on the left, and the machines on the right if they fit. Returns the height used.
@@ -249,131 +250,7 @@ fn make_selectable(canvas: &mut Canvas<'_>, machine: Machine<'_>, area: Rect) {
     canvas.geometry.machines.push(MachineArea { key: machine.key(), area, drawn_area: area, shows_tasks });
 }
 
-/// Returns the note for the map's heading. It says what is happening to the selected secret, such as a rotation, or
-/// else on how many workers that secret is.
-fn headline(context: &DrawContext<'_>, screen_width: u16) -> Text {
-    let model = context.model;
-    let list_settings = model.list(ListId::Memory).map(|list| list::settings_note(list, &[])).unwrap_or_default();
-    if model.problems_only {
-        return list::problems_only_note() + list_settings;
-    }
-    let Some(distribution) = &context.selected_secret_files else { return list_settings };
-    let name = display_name(&distribution.secret.name);
-    // If space is short, the name of the secret is left out, because the list already shows which one is selected.
-    let width = usize::from(screen_width.saturating_sub(TABS_WIDTH));
-
-    if let Some(rotation) = running_rotation(model, distribution.secret) {
-        return rotation_headline(model, rotation, name, width);
-    }
-    let erasure_count = distribution.in_memory().filter(|file| must_be_erased(file, distribution.secret)).count();
-    if erasure_count > 0 {
-        let short_text = bad(format!("{} must be erased", format::count(erasure_count, "file")));
-        let long_text = strong(name) + ": ".into() + short_text.clone();
-        return if long_text.width() <= width { long_text } else { short_text };
-    }
-    if list_settings.width() > 0 {
-        return list_settings;
-    }
-    location_headline(context, distribution, width)
-}
-
-/// Whether the heading should warn about the file. On an unreachable worker, a file with the current value waits for
-/// its erasure only because its task was replaced.
-fn must_be_erased(file: &File<'_>, secret: &Secret) -> bool {
-    let is_outdated = file.file_record.erasure_pending && file.file_record.version != secret.current;
-    file.state == FileState::MustBeErased || (file.state == FileState::Unknown && is_outdated)
-}
-
 fn running_rotation<'a>(model: &'a Model, secret: &Secret) -> Option<&'a Rotation> {
     let rotation = model.cluster.rotation_of_secret(&secret.id)?;
     rotations::is_running(rotation).then_some(rotation)
-}
-
-/// Says where the selected secret is, in the longest wording that fits.
-fn location_headline(context: &DrawContext<'_>, distribution: &Distribution<'_>, width: usize) -> Text {
-    let name = display_name(&distribution.secret.name);
-    let mut copies = context.model.cluster.unconfirmed_copies.owned_by(&distribution.secret.id);
-    let is_in_swarm = copies.any(|copy| swarm::copy_of(copy).is_some());
-    let file_count = distribution.in_memory().filter(|file| file.was_held()).count();
-    let files = match distribution.in_memory().filter(|file| file.state == FileState::Unknown).count() {
-        0 => format::count(file_count, "file"),
-        unknown => format!("{} ({} unknown)", format::count(file_count, "file"), format::number(unknown)),
-    };
-
-    let location = if file_count > 0 {
-        let total = format::count(context.workers.len(), "worker");
-        format!("in {files} on {} of {total}", format::number(distribution.worker_count()))
-    } else if distribution.in_memory().next().is_some() {
-        "sent, but not confirmed".to_owned()
-    } else if is_in_swarm {
-        "only in a Docker Swarm".to_owned()
-    } else {
-        "not on any worker".to_owned()
-    };
-    let swarm_suffix = if is_in_swarm && distribution.worker_count() > 0 { ", and in a Docker Swarm" } else { "" };
-
-    let mut wordings = vec![strong(name) + dim(format!(" is {location}{swarm_suffix}"))];
-    // Offer the short wording, which gives only the number of files, only if there are no copies in a Docker Swarm. It
-    // would hide those copies.
-    if !is_in_swarm && file_count > 0 {
-        wordings.push(strong(name) + dim(format!(" in {files}")));
-    }
-    first_that_fits(wordings, width).unwrap_or_else(|| dim(location))
-}
-
-/// Shows the progress of a running rotation, in the longest wording that fits.
-fn rotation_headline(model: &Model, rotation: &Rotation, secret_name: &str, width: usize) -> Text {
-    const LONG_BAR_WIDTH: usize = 20;
-    const SHORT_BAR_WIDTH: usize = 8;
-    const MIN_BAR_WIDTH: usize = 4;
-
-    let (verb, tone) = if rotation.phase() == RotationPhase::RollingBack {
-        ("rolling back", Tone::Warning)
-    } else if rotation.paused {
-        ("paused", Tone::Warning)
-    } else if rotation.phase() == RotationPhase::Verifying {
-        ("monitoring", Tone::Accent)
-    } else {
-        ("rotating", Tone::Accent)
-    };
-    let verb = plain(format!("{verb} "));
-    let versions = dim(format!("v{} {} ", rotation.from, symbol::ARROW)) + plain(format!("v{}  ", rotation.to));
-    let full_label = verb.clone() + strong(secret_name) + "  ".into() + versions.clone();
-
-    let progress = progress_including_swarms(model, rotation);
-    let wordings = [
-        full_label.clone() + progress_bar(&progress, LONG_BAR_WIDTH, tone),
-        full_label + progress_bar(&progress, SHORT_BAR_WIDTH, tone),
-        verb.clone() + versions + progress_bar(&progress, SHORT_BAR_WIDTH, tone),
-    ];
-    first_that_fits(wordings, width).unwrap_or_else(|| verb + progress_bar(&progress, MIN_BAR_WIDTH, tone))
-}
-
-/// Returns the progress of a rotation, counting also the tasks in Docker Swarms to which the secret is synced.
-///
-/// Without them, the rotation would look complete too early, because the task that syncs a Swarm has the new version
-/// long before the Swarm's own tasks do.
-fn progress_including_swarms(model: &Model, rotation: &Rotation) -> rotations::Progress {
-    let mut progress = rotations::progress(&model.cluster, rotation);
-    for user in swarm::users(model.cluster.unconfirmed_copies.owned_by(&rotation.secret_id)) {
-        let version = user.file_record.version;
-        let task_count = u64::from(user.service.tasks);
-        if version == rotation.from || version == rotation.to {
-            progress.tasks += task_count;
-        }
-        if version == rotation.to {
-            progress.done += task_count;
-        }
-    }
-    progress
-}
-
-/// A bar for the progress of a rotation, followed by the numbers of tasks.
-fn progress_bar(progress: &rotations::Progress, bar_width: usize, tone: Tone) -> Text {
-    let bar = bar_with_pending(progress.done, progress.monitored, progress.tasks, bar_width, tone);
-    let mut text = bar + plain(format!("  {} of {}", progress.done, format::count(progress.tasks, "task")));
-    if progress.monitored > 0 {
-        text = text + dim(format!(", {} monitored", format::number(progress.monitored)));
-    }
-    text
 }

@@ -10,14 +10,14 @@ use wardroom_view::copies::{ErasureStatus, swarm};
 use wardroom_view::due::{self, Renewal};
 use wardroom_view::{Capabilities, format, secrets, sources, time};
 
-use super::{DrawContext, running_rotation};
+use super::{DrawContext, first_steps, running_rotation};
 use crate::model::{ListId, Model};
 use crate::rows::lists;
 use crate::rows::lists::cluster::files::{Distribution, File, FileState};
 use crate::rows::lists::cluster::memory;
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{BLANK_LINE, HEADINGS_HEIGHT, MARGIN, first_lines, wrap_width};
-use crate::screens::parts::{list, tips};
+use crate::screens::parts::list;
 use crate::theme::symbol;
 use crate::widgets::{Text, bad, below, dim, plain, to_u16};
 
@@ -47,6 +47,9 @@ fn list_height(model: &Model) -> u16 {
 /// Returns the width of the list of secrets beside the map: about a quarter of the screen, and up to a third if the
 /// names are long.
 pub fn column_width(model: &Model, screen_width: u16) -> u16 {
+    if model.first_steps().is_some() {
+        return first_steps::WIDTH.max(screen_width / 4);
+    }
     let ids = model.list(ListId::Memory).map(|list| list.keys.as_slice()).unwrap_or_default();
     let secrets = ids.iter().take(MAX_NAMES_MEASURED).filter_map(|id| model.cluster.secrets.get(id));
     let longest_name = secrets.map(|secret| secret.name.len()).max().unwrap_or(0);
@@ -57,10 +60,10 @@ pub fn column_width(model: &Model, screen_width: u16) -> u16 {
     preferred_width.clamp(MIN_COLUMN_WIDTH, MAX_COLUMN_WIDTH)
 }
 
-/// The height that the column of secrets beside the map can use. In an empty cluster, it shows a welcome instead.
+/// The height that the column of secrets beside the map can use.
 pub fn preferred_height(context: &DrawContext<'_>) -> u16 {
-    if context.model.is_first_visit() {
-        tips::WELCOME_HEIGHT
+    if context.model.first_steps().is_some() {
+        first_steps::HEIGHT
     } else if context.is_spacious {
         list_height(context.model).saturating_add(BLANK_LINE + DETAILS_HEIGHT + BLANK_LINE + LEGEND_HEIGHT)
     } else if context.model.states.total_files.unknown > 0 {
@@ -72,8 +75,14 @@ pub fn preferred_height(context: &DrawContext<'_>) -> u16 {
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) {
     let model = context.model;
-    if model.is_first_visit() {
-        tips::draw_welcome(canvas, area);
+    if let Some(steps) = model.first_steps() {
+        let area = first_steps::draw(canvas, area, model, steps);
+        // With several secrets, the user has to see which one the keys act on.
+        if model.cluster.secret_count() > 1 {
+            draw_list(canvas, first_lines(area, list_height(model)), model);
+        } else {
+            first_steps::draw_explanation(canvas, area, model, steps);
+        }
         return;
     }
     let distribution = match &context.selected_secret_files {

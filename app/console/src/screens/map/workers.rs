@@ -382,7 +382,7 @@ fn count_by_state(context: &DrawContext<'_>, workers: &[&Node]) -> Vec<Total> {
         (FileState::Failed, "failed"),
         (FileState::Verified, "with it"),
         (FileState::Arriving, "receiving"),
-        (FileState::Monitored, "monitored"),
+        (FileState::Watched, "watched"),
         (FileState::Stopping, files::stopping_label(&context.model.cluster, &distribution.secret.id)),
         (FileState::Old, "old"),
     ] {

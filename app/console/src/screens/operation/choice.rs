@@ -1,111 +1,155 @@
-//! Lays out a form field in which the user picks one of several options. Depending on the space, the options are shown
-//! side by side, one on each row, or as just the chosen one and a few that follow it.
+//! Draws a field in which the user chooses: a few options side by side, and objects as a filtered list.
 
-use crate::operations::form::Field;
-use crate::screens::parts::text::join_texts;
+use ratatui::layout::Rect;
+use wardroom_view::format;
+
+use super::form::{draw_text, tint_field};
+use crate::operations::form::{Field, Options};
+use crate::screens::Canvas;
+use crate::screens::parts::layout::{COLUMN_GAP, line_at};
 use crate::theme::symbol;
-use crate::widgets::{Text, accent, dim, key, plain, warning};
+use crate::widgets::{SafeText, Text, dim, heading, key, plain, to_u16, warning};
 
-/// The maximum number of options that are listed on rows of their own. It also limits how many are previewed after the
-/// chosen option when the field has only one row.
-const MAX_LISTED_OPTIONS: usize = 8;
-/// With more options than this, they cannot fit side by side, so that layout is not even tried. Trying would be slow,
-/// because a field may have 100,000 options.
-const MAX_SIDE_BY_SIDE: usize = 32;
-const GAP: &str = "   ";
+/// The number of rows that are kept in view below the highlighted one.
+const LOOKAHEAD: usize = 2;
 
-pub struct Options<'a> {
-    pub field: &'a Field,
-    pub names: &'a [String],
-    /// The index of the chosen option in `names`.
-    pub chosen: usize,
-    pub is_focused: bool,
+/// Returns the number of lines used.
+pub fn draw(canvas: &mut Canvas<'_>, area: Rect, field: &Field, options: &Options, is_focused: bool) -> u16 {
+    if options.is_list() && is_focused {
+        return draw_list(canvas, area, options);
+    }
+    if options.has_no_match() {
+        canvas.text((area.x, area.y), area.width, warning("no such option"));
+        return 1;
+    }
+    if !options.is_list() {
+        return draw_side_by_side(canvas, area, options, is_focused);
+    }
+    let names = options.chosen_labels();
+    let list = names.join(", ");
+    let content = match names.len() {
+        0 => dim("none"),
+        count @ 2.. if list.len() + usize::from(COLUMN_GAP) >= area.width.into() => plain(format!("{count} chosen")),
+        _ => plain(list),
+    };
+    draw_text(canvas, area, content, dim(&field.hint), false);
+    1
 }
 
-impl Options<'_> {
-    /// Lays out the options in the most complete form that fits. Always returns at least one row.
-    pub fn rows(&self, width: usize, max_rows: usize) -> Vec<Text> {
-        if self.field.search.has_failed() {
-            return vec![self.append_options(warning("no such option"), 0..self.names.len(), width)];
-        }
-        if self.names.len() > MAX_SIDE_BY_SIDE {
-            return vec![self.compact_row(width)];
-        }
-
-        let first = self.first_real_option();
-        let side_by_side = join_texts((first..self.names.len()).map(|index| self.radio_button(index)), GAP);
-        // The caller finds the chosen row by its index, so options get rows of their own only if none is skipped.
-        let can_list_all = first == 0 && self.names.len() <= max_rows.min(MAX_LISTED_OPTIONS);
-        if side_by_side.width() <= width || self.names.len() == 1 {
-            vec![side_by_side]
-        } else if can_list_all {
-            (0..self.names.len()).map(|index| self.option_row(index, width)).collect()
+fn draw_side_by_side(canvas: &mut Canvas<'_>, area: Rect, options: &Options, is_focused: bool) -> u16 {
+    let (mut x, mut y) = (area.x, area.y);
+    for (index, item) in options.items.iter().enumerate() {
+        let text = if options.is_chosen(index) {
+            key(format!(" {} {} ", symbol::GOOD, item.label))
         } else {
-            vec![self.compact_row(width)]
-        }
-    }
-
-    /// The index of the first option to show. An empty name at index 0 stands for "nothing chosen", and is skipped.
-    fn first_real_option(&self) -> usize {
-        match self.names.first() {
-            Some(name) if name.is_empty() => 1,
-            _ => 0,
-        }
-    }
-
-    fn radio_button(&self, index: usize) -> Text {
-        let name = &self.names[index];
-        if index == self.chosen {
-            accent(format!("({}) ", symbol::GOOD)) + plain(name)
-        } else {
-            dim(format!("( ) {name}"))
-        }
-    }
-
-    /// Returns the row for one option, when the options are listed one below the other. The chosen row has a hint that
-    /// Left and Right change the choice. Users would otherwise try Up and Down, which move to other fields.
-    fn option_row(&self, index: usize, width: usize) -> Text {
-        if self.is_focused && index == self.chosen {
-            let with_keys = self.radio_button(index) + GAP.into() + key("left right") + dim(" choose");
-            if with_keys.width() <= width {
-                return with_keys;
-            }
-        }
-        self.radio_button(index)
-    }
-
-    /// Returns a single row that shows only the chosen option, as in `< api >  2 of 40`. If the field has the focus,
-    /// the next options that match what the user has typed follow.
-    fn compact_row(&self, width: usize) -> Text {
-        let first = self.first_real_option();
-        let count = self.names.len() - first;
-        let choice = match self.names.get(self.chosen) {
-            Some(name) if self.chosen >= first => {
-                key("< ") + plain(name) + key(" >") + dim(format!("  {} of {count}", self.chosen + 1 - first))
-            }
-            _ => key("< ") + dim(format!("choose one of {count}")) + key(" >"),
+            dim(format!(" {} {} ", symbol::WAITING, item.label))
         };
-        let with_help = choice.clone() + dim("; or type a name");
-        if !self.is_focused || with_help.width() > width {
-            return choice;
+        if x > area.x && to_u16(text.width()) > area.right() - x {
+            (x, y) = (area.x, y + 1);
         }
-
-        let search = self.field.search.text();
-        let following = self.chosen + 1..self.names.len();
-        let matches = following.filter(|index| self.names[*index].to_lowercase().contains(search));
-        self.append_options(with_help, matches, width)
-    }
-
-    /// Appends the options with these indexes to the line, until one does not fit. Skips the empty name, which stands
-    /// for "nothing chosen".
-    fn append_options(&self, mut line: Text, indexes: impl Iterator<Item = usize>, width: usize) -> Text {
-        for index in indexes.filter(|index| !self.names[*index].is_empty()).take(MAX_LISTED_OPTIONS) {
-            let option = dim(format!("{GAP}( ) {}", self.names[index]));
-            if line.width() + option.width() > width {
-                break;
+        let end = canvas.text((x, y), area.right() - x, text);
+        if options.is_chosen(index) {
+            tint_field(canvas, Rect::new(x, y, end - x, 1), is_focused);
+            if is_focused {
+                canvas.cursor = Some((x + 1, y).into());
             }
-            line = line + option;
         }
-        line
+        x = end;
     }
+    let keys = key(format!("  {} {}", symbol::LEFT, symbol::RIGHT));
+    if is_focused && options.items.len() > 1 && to_u16(keys.width()) <= area.right() - x {
+        canvas.text((x, y), area.right() - x, keys);
+    }
+    y + 1 - area.y
+}
+
+/// Draws the filter, and below it the matching items around the highlighted one.
+fn draw_list(canvas: &mut Canvas<'_>, area: Rect, options: &Options) -> u16 {
+    let total = format::number(options.items.len());
+    let mut note = if options.has_no_match() {
+        warning("no match")
+    } else if options.is_filtered() {
+        dim(format!("{} of {total} match", format::number(options.matches.len())))
+    } else {
+        dim(format!("{total} in all"))
+    };
+    match options.ticked.as_ref().map(std::collections::BTreeSet::len) {
+        None => {}
+        Some(0) => note = note + dim(", ") + key("space") + dim(" marks several"),
+        Some(count) => note = note + dim(", ") + plain(format!("{count} chosen")),
+    }
+    let filter = if options.is_filtered() { plain(&options.filter) } else { dim("type to filter") };
+    draw_text(canvas, area, filter, note, true);
+
+    let height = usize::from(area.height - 1);
+    let rows = visible_rows(options, height);
+    let names =
+        rows.iter().filter_map(|row| if let Row::Item(index) = row { Some(name(options, *index)) } else { None });
+    let name_width = names.map(str::len).max().unwrap_or(0).min(usize::from(area.width) * 2 / 3);
+    for (y, row) in (area.y + 1..).zip(&rows) {
+        let text = match *row {
+            Row::Stack(stack) => heading(stack),
+            Row::More(count) => dim(format!("  {} more", format::number(count))),
+            Row::Item(index) => item_text(options, index, name_width),
+        };
+        canvas.text((area.x, y), area.width, text);
+        if *row == Row::Item(options.cursor) && !options.has_no_match() {
+            canvas.text((area.x, y), 1, key(symbol::INTO));
+            canvas.highlight(line_at(area, y));
+        }
+    }
+    1 + to_u16(rows.len())
+}
+
+#[derive(PartialEq, Eq)]
+enum Row<'a> {
+    Stack(&'a str),
+    Item(usize),
+    More(usize),
+}
+
+/// Returns at most `height` rows, scrolled no further than the highlighted item requires.
+fn visible_rows(options: &Options, height: usize) -> Vec<Row<'_>> {
+    let matches = &options.matches;
+    let position = matches.binary_search(&options.cursor).unwrap_or(0);
+    let last_needed = matches.get(position + LOOKAHEAD.min(height / 3)).or(matches.last());
+    let mut rows = Vec::new();
+    for first in position.saturating_sub(height)..=position {
+        rows.clear();
+        let mut stack = None;
+        for &index in matches.iter().skip(first).take(height + 1) {
+            let item_stack = options.items[index].stack.as_deref();
+            if item_stack != stack && height > 2 {
+                rows.extend(item_stack.map(Row::Stack));
+            }
+            stack = item_stack;
+            rows.push(Row::Item(index));
+        }
+        if rows.len() > height {
+            rows.truncate(height.saturating_sub(1).max(1).min(height));
+            rows.pop_if(|last| matches!(last, Row::Stack(_)));
+            let shown = rows.iter().filter(|row| matches!(row, Row::Item(_))).count();
+            rows.extend((rows.len() < height).then_some(Row::More(matches.len() - first - shown)));
+        }
+        if last_needed.is_none_or(|index| rows.contains(&Row::Item(*index))) {
+            break;
+        }
+    }
+    rows
+}
+
+fn name(options: &Options, index: usize) -> &str {
+    let item = &options.items[index];
+    format::strip_stack_prefix(item.stack.as_deref(), &item.label)
+}
+
+fn item_text(options: &Options, index: usize, name_width: usize) -> Text {
+    let mark = match (options.ticked.is_some(), options.is_chosen(index)) {
+        (true, true) => key("[x]"),
+        (true, false) => dim("[ ]"),
+        (false, true) => key(symbol::GOOD),
+        (false, false) => dim(symbol::WAITING),
+    };
+    let name = plain(SafeText::new(name(options, index)).cut_middle(name_width)).highlight_matches(&options.filter);
+    plain("  ") + mark + plain(" ") + name.padded(name_width) + dim(format!("  {}", options.items[index].note))
 }

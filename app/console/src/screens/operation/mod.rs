@@ -4,32 +4,25 @@
 //! confirm a dangerous operation, and the equivalent command line.
 
 mod choice;
+mod creation;
+mod form;
+mod outline;
 mod plan;
 mod routes;
-mod versions;
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::{self, PlanAction, Secret};
 use wardroom_commands::advice::Advice;
 
-use self::choice::Options;
 use super::parts::layout::{
-    BLANK_LINE, COLUMN_GAP, MARGIN, blank_line_if, first_lines, from_line, line_at, width_from, wrap_width,
+    BLANK_LINE, COLUMN_GAP, MARGIN, blank_line_if, first_lines, from_line, width_from, wrap_width,
 };
 use super::{Canvas, map};
-use crate::effect::PathInfo;
-use crate::keymap::{self, Action};
 use crate::model::{Model, OperationPage};
 use crate::operations::CombinedPlan;
-use crate::operations::form::{Field, Input, PathUse};
 use crate::theme::{Tone, symbol};
-use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, styled, to_u16, wrap};
+use crate::widgets::{Text, bad, below, dim, plain, strong, styled, to_u16, wrap};
 
-/// While a multiple-choice field has the focus, it gives each option its own row only if this many lines remain for the
-/// plan, the description of what the operation will do.
-const PLAN_HEIGHT_WHILE_CHOOSING: u16 = 8;
-/// Like `PLAN_HEIGHT_WHILE_CHOOSING`, but for a multiple-choice field that does not have the focus.
-const PLAN_HEIGHT: u16 = 18;
 const MIN_PLAN_HEIGHT: u16 = 2;
 /// If the plan has at least this many lines, blank lines separate it from the form above and from what follows below.
 const MIN_PLAN_HEIGHT_FOR_GAPS: u16 = 6;
@@ -48,15 +41,10 @@ const MAX_INITIAL_DETAILS: usize = 10;
 /// If fewer lines than this are left for the plan's "In detail" part, it is not shown until the user scrolls, since
 /// little more than its title would fit.
 const MIN_INITIAL_DETAILS: usize = 4;
-const MIN_LABEL_WIDTH: usize = 8;
-/// The free columns between the labels of the form and its fields.
-const LABEL_GAP: u16 = 3;
-/// The minimum width of the field in which the user types a name to confirm a dangerous operation.
-const MIN_NAME_FIELD_WIDTH: u16 = 20;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) {
     let title = match &page.overview {
-        Some(overview) if page.operation.is_ok() => overview.title.clone(),
+        Some(overview) if page.operation.is_ok() && !page.page.has_own_wording => overview.title.clone(),
         _ => page.page.title(),
     };
     let inner = canvas.focused_section(area, title, title_note(model, page));
@@ -71,19 +59,21 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     let footer_height = prompt_height + to_u16(commands.len()) + BLANK_LINE;
 
     let plan_bottom = inner.bottom().saturating_sub(footer_height);
-    let form_bottom = draw_form(canvas, inner, plan_bottom, model, page);
+    let form_bottom = form::draw(canvas, inner, plan_bottom, model, page);
 
     // The plan gets the lines that remain, and scrolls if it needs more.
     let gap = blank_line_if(plan_bottom.saturating_sub(form_bottom) >= MIN_PLAN_HEIGHT_FOR_GAPS);
     let below_form = from_line(inner, form_bottom + gap);
     let plan_height = below_form.height.saturating_sub(footer_height + gap).max(MIN_PLAN_HEIGHT);
-    let plan_end = draw_plan(canvas, first_lines(below_form, plan_height), page);
+    let plan_end = draw_plan(canvas, first_lines(below_form, plan_height), model, page);
 
     let footer = from_line(inner, plan_end + gap);
     if !prompt.is_empty() {
         draw_confirmation(canvas, footer, page, &prompt);
     }
-    canvas.lines(below(footer, prompt_height), commands);
+    // A small page has no room for a map, so its commands stay in one place, at the bottom.
+    let commands_y = if max_commands == 1 { plan_bottom + prompt_height + BLANK_LINE } else { 0 };
+    canvas.lines(from_line(inner, commands_y.max(footer.y + prompt_height)), commands);
     if let Some(secret) = changed_secret(model, page) {
         map::draw_in_free_space(canvas, area, model, secret);
     }
@@ -119,7 +109,7 @@ fn destroys(plan: &v1::Plan) -> bool {
 
 /// Draws the scrollable plan of what will happen, and its verdict: one line, which does not scroll, on whether the
 /// operation can go ahead. Records how far the plan can be scrolled. Returns the y coordinate below the plan.
-fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
+fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) -> u16 {
     // The verdict normally goes into the plan's title line. But there is no such line if the page has no form above the
     // plan, or for a revocation, which has headings of its own. The verdict then goes below the plan.
     let is_revocation = page.plan.as_ref().is_some_and(|plan| !plan.plan.revoked.is_empty());
@@ -131,9 +121,9 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
     // A revocation has no verdict, so its plan may also use the line that is reserved for one. If the plan has details
     // to scroll to, though, that line is needed for the hint that says so.
     let full_height = if is_revocation { area.height.into() } else { scroll_height };
-    let mut layout = plan::lay_out(page, wrap_width(area), full_height);
+    let mut layout = plan::lay_out(model, page, wrap_width(area), full_height);
     if full_height > scroll_height && !layout.details.is_empty() {
-        layout = plan::lay_out(page, wrap_width(area), scroll_height);
+        layout = plan::lay_out(model, page, wrap_width(area), scroll_height);
     }
     let plan::Layout { verdict, mut lines, details } = layout;
     let summary_len = lines.len();
@@ -164,7 +154,7 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage) -> u16 {
     let note_height = if has_title || note.width() > 0 { verdict_height } else { 0 };
     let area = first_lines(area, to_u16(visible_count) + note_height);
     let text_area = if has_title {
-        canvas.section(area, plan::TITLE, note)
+        canvas.section(area, plan::title(page), note)
     } else {
         canvas.lines(below(area, area.height.saturating_sub(VERDICT_HEIGHT)), [note]);
         area
@@ -227,60 +217,6 @@ fn wrap_command(command: &str, width: usize) -> Vec<Text> {
     lines
 }
 
-/// Draws the form, which shares the lines above `plan_bottom` with the plan. Returns the first line below the form.
-fn draw_form(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, page: &OperationPage) -> u16 {
-    let form = &page.page.form;
-    let fields: Vec<&Field> = form.visible_indexes().iter().map(|index| &form.fields[*index]).collect();
-    let label_width = fields.iter().map(|field| field.label.len()).max().unwrap_or(0).max(MIN_LABEL_WIDTH);
-    let label_x = area.x + MARGIN;
-    let input_x = label_x + to_u16(label_width) + LABEL_GAP;
-    let width = width_from(area, input_x);
-
-    let mut y = area.y;
-    for (position, field) in fields.iter().enumerate() {
-        if y >= area.bottom() {
-            return y;
-        }
-        let is_focused = form.focus == position;
-        canvas.text((label_x, y), width, if is_focused { strong(field.label) } else { plain(field.label) });
-
-        let mut focused_row = 0;
-        let rows = if let Input::Choice { options, chosen } = &field.input {
-            let later_field_count = to_u16(fields.len() - position - 1);
-            let plan_height = if is_focused { PLAN_HEIGHT_WHILE_CHOOSING } else { PLAN_HEIGHT };
-            let options_bottom = plan_bottom.saturating_sub(later_field_count + plan_height);
-            let max_rows = options_bottom.saturating_sub(y);
-            let options = Options { field, names: options, chosen: *chosen, is_focused };
-            let rows = options.rows(width.into(), max_rows.into());
-            let has_row_per_option = rows.len() > 1;
-            if has_row_per_option {
-                focused_row = to_u16(*chosen);
-            }
-            rows
-        } else {
-            vec![field_hint(model, page, field, is_focused)]
-        };
-        if is_focused {
-            canvas.select(line_at(area, y + focused_row));
-        }
-        for row in rows {
-            draw_input(canvas, (input_x, y), width, field, row, is_focused);
-            y += 1;
-        }
-    }
-
-    if let Some((level, text)) = &page.note {
-        y = canvas.paragraph(from_line(area, y), text, level.tone()).y;
-    } else if let Some(button) = run_button(model, page)
-        && y < area.bottom()
-    {
-        canvas.text((label_x, y), width, button);
-        canvas.select(line_at(area, y));
-        y += 1;
-    }
-    y
-}
-
 /// Returns the wrapped prompt `Type NAME to confirm`. It is empty if the operation needs no such confirmation.
 fn confirmation_prompt(page: &OperationPage, width: usize) -> Vec<String> {
     let Some(plan) = &page.plan else { return Vec::new() };
@@ -318,99 +254,9 @@ fn draw_confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, 
         return;
     }
 
-    let width = width_from(area, x);
     let expected_name = page.plan.as_ref().map(CombinedPlan::confirmation_name).unwrap_or_default();
-    let field_width = name_field_width(page, expected_name);
-    let has_focus = page.name_to_confirm().is_some();
-    if has_focus {
-        canvas.select(Rect { x, y, width: field_width.min(width), height: 1 });
-    }
-    canvas.input((x, y), width, &page.confirmation, has_focus);
-
-    if !expected_name.starts_with(page.confirmation.text().trim()) {
-        let warning_x = x + (field_width + MARGIN).min(width);
-        canvas.text((warning_x, y), width_from(area, warning_x), bad(format!("{} no match", symbol::BAD)));
-    }
-}
-
-/// The width of the confirmation field. Both the expected name and the typed text fit, with space for the cursor.
-fn name_field_width(page: &OperationPage, expected_name: &str) -> u16 {
-    const CURSOR_SPACE: usize = 2;
-
-    let longest_text = expected_name.len().max(page.confirmation.text().len());
-    to_u16(longest_text + CURSOR_SPACE).max(MIN_NAME_FIELD_WIDTH)
-}
-
-/// Returns the row that offers to run the operation. It is shown only once the user has moved past the form's last
-/// field, so that the focus has somewhere visible to be.
-fn run_button(model: &Model, page: &OperationPage) -> Option<Text> {
-    let form = &page.page.form;
-    if form.fields.is_empty() || form.focus < form.visible_indexes().len() || page.needs_name_confirmation() {
-        return None;
-    }
-    let (run_key, _, label) =
-        keymap::key_bar_entries(model).into_iter().find(|(_, binding, _)| binding.action == Action::Run)?;
-    Some(key(run_key.name()) + strong(format!(" {label}")))
-}
-
-/// Returns the text to show in or beside a form field, other than a multiple-choice field. It describes what the field
-/// contains, or else how to fill it in. A secret value is never shown.
-fn field_hint(model: &Model, page: &OperationPage, field: &Field, is_focused: bool) -> Text {
-    match &field.input {
-        Input::Hidden(secret) if !secret.is_empty() => {
-            // Some hidden inputs have a part that is safe to show. Show it only after the user has left the field,
-            // because in incomplete input, a secret part could be mistaken for it.
-            let public_part = match field.public_part() {
-                Some(part) if !is_focused => format!("{part}  "),
-                _ => String::new(),
-            };
-            plain(public_part) + plain(secret.placeholder_text(model.now_ms))
-        }
-        Input::Hidden(_) if field.hint.is_empty() => dim("(typed or pasted, never shown)"),
-        Input::Hidden(_) => dim(format!("({})", field.hint)),
-        Input::Line(input) if !input.text().is_empty() => {
-            if let Some(hint) = path_hint(page, field, input.text().trim()) {
-                hint
-            } else if field.is_edited {
-                // The hint is often an example value. Next to what the user has typed, it would look like a part of the
-                // input.
-                Text::default()
-            } else {
-                dim(&field.hint)
-            }
-        }
-        _ => dim(&field.hint),
-    }
-}
-
-/// Describes the file at the path that the user has typed, or lists the completions of that path. `None` if the field
-/// does not take a path, or if nothing is known about it.
-fn path_hint(page: &OperationPage, field: &Field, path: &str) -> Option<Text> {
-    let must_be_new = *field.path.as_ref()? == PathUse::New;
-    let PathInfo { file: existing_file, names: completions } = page.path_info(path)?;
-    match existing_file {
-        Ok(_) if must_be_new => Some(bad(symbol::BAD) + plain(" already exists")),
-        Ok(description) => Some(good(symbol::GOOD) + plain(format!(" {description}"))),
-        Err(_) if completions.is_empty() => None,
-        Err(_) => Some(key("tab") + dim(format!(" {}", completions.join("  ")))),
-    }
-}
-
-/// Draws one row of a field. For a text field, `text` follows the input. For a hidden field or a choice, `text` is all
-/// that is drawn. A switch ignores `text`, and shows the field's hint.
-fn draw_input(canvas: &mut Canvas<'_>, (x, y): (u16, u16), width: u16, field: &Field, text: Text, is_focused: bool) {
-    match &field.input {
-        Input::Line(input) | Input::Number(input) => {
-            let input_width = if field.hint.is_empty() { width } else { width * 2 / 3 };
-            let hint_x = canvas.input((x, y), input_width, input, is_focused) + COLUMN_GAP;
-            canvas.text((hint_x, y), (x + width).saturating_sub(hint_x), text);
-        }
-        Input::Switch(is_on) => {
-            let checkbox = if *is_on { accent("[x] ") } else { dim("[ ] ") };
-            canvas.text((x, y), width, checkbox + plain(&field.hint));
-        }
-        Input::Hidden(_) | Input::Choice { .. } => {
-            canvas.text((x, y), width, text);
-        }
-    }
+    let is_mistyped = !expected_name.starts_with(page.confirmation.text().trim());
+    let warning = if is_mistyped { bad(format!("{} no match", symbol::BAD)) } else { Text::default() };
+    let field = Rect { x, y, width: width_from(area, x), height: 1 };
+    form::draw_line(canvas, field, form::TEXT_WIDTH, &page.confirmation, warning, page.name_to_confirm().is_some());
 }

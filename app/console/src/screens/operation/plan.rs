@@ -6,10 +6,10 @@ use std::collections::BTreeMap;
 use wardroom_api::v1::CheckLevel;
 use wardroom_commands::output::{Overview, Plan};
 use wardroom_view::format::number;
-use wardroom_view::plan_text::{PlanLine, Route, RouteChange, Verb, summary};
+use wardroom_view::plan_text::{Outline, PlanLine, Route, RouteChange, Verb, summary};
 
-use super::{routes, versions};
-use crate::model::operation::OperationPage;
+use super::{creation, outline, routes};
+use crate::model::{Model, OperationPage};
 use crate::operations::ConsoleChange;
 use crate::screens::parts::layout::MARKER_WIDTH;
 use crate::screens::parts::text::{horizontal_rule, join_texts, wrap_styled};
@@ -20,7 +20,7 @@ use crate::widgets::{Text, bad, dim, good, key, plain, strong, styled, warning};
 /// of the width.
 const MAX_SUBJECT_WIDTH: usize = 26;
 /// The width of the column with the headings, such as `DESTROYS`.
-pub const HEADING_WIDTH: usize = 12;
+const HEADING_WIDTH: usize = 12;
 /// The gap between two columns in the table of a plan's steps.
 const STEP_COLUMN_GAP: usize = 3;
 /// The width in the plan's title line that is taken by spaces and a short horizontal line, and so is not available for
@@ -33,8 +33,6 @@ const MAX_FILE_MARKS: usize = 8;
 /// A plan that changes grants has a diagram of them. The diagram goes above the steps if it has at most this many
 /// lines, and otherwise below them.
 const MAX_LEADING_ROUTES_HEIGHT: usize = 6;
-
-pub const TITLE: &str = "What will happen";
 
 /// One block of lines in a plan, such as the warnings or the steps. Blank lines separate the blocks if there is space.
 type Part = Vec<Text>;
@@ -50,10 +48,17 @@ pub struct Layout {
     pub details: Vec<Text>,
 }
 
+pub fn title(page: &OperationPage) -> &'static str {
+    let outline = page.overview.as_ref().and_then(|overview| overview.text.outline.as_ref());
+    let has_files = page.operation.is_ok() && outline.is_some_and(|outline| !outline.files.is_empty());
+    if has_files { Outline::IDEA } else { "What will happen" }
+}
+
 /// Lays out the plan for an area of this size, or explains why there is no plan.
-pub fn lay_out(page: &OperationPage, width: usize, height: usize) -> Layout {
+pub fn lay_out(model: &Model, page: &OperationPage, width: usize, height: usize) -> Layout {
+    let new_secret = if page.is_refused() { Vec::new() } else { creation::lines(model, page, width) };
     if let Some(lines) = input_problem(page, width) {
-        return Layout { lines, ..Layout::default() };
+        return Layout { lines: join_parts(vec![lines, new_secret], height), ..Layout::default() };
     }
     if page.is_plan_outdated && page.is_planning_deferred() {
         return Layout { lines: vec![dim("the plan appears when you leave this field")], ..Layout::default() };
@@ -63,19 +68,23 @@ pub fn lay_out(page: &OperationPage, width: usize, height: usize) -> Layout {
     };
 
     // A line that names an object (its subject) is a step of the plan. The other lines are results of checks.
-    let all_steps: Vec<&PlanLine> = overview.text.lines.iter().filter(|line| !line.subject.is_empty()).collect();
+    let all_steps = overview.text.lines.iter().filter(|line| !line.subject.is_empty());
+    let (outlined_steps, all_steps): (Vec<&PlanLine>, Vec<&PlanLine>) =
+        all_steps.partition(|line| line.is_outlined && overview.text.outline.is_some());
     let is_too_long = step_lines(all_steps.clone(), loss_heading(page), width).len() > height;
     let steps = summary::summarize(&all_steps, is_too_long);
     let mut details = Vec::new();
-    if !steps.details.is_empty() {
+    let detailed_steps: Vec<&PlanLine> = outlined_steps.iter().copied().chain(&steps.details).collect();
+    if !detailed_steps.is_empty() {
         details.extend([Text::default(), strong("In detail")]);
-        details.extend(step_lines(steps.details.iter().collect(), loss_heading(page), width));
+        details.extend(step_lines(detailed_steps, loss_heading(page), width));
     }
-    details.extend(names_behind_counts(&steps.counting_lines, width));
+    details.extend(names_behind_counts(outlined_steps.into_iter().chain(&steps.counting_lines), width));
 
     let main_steps = steps.lines.iter().collect();
     let (verdict, mut parts) = if plan.plan.revoked.is_empty() {
         let mut parts = change_parts(page, overview, main_steps, width, height);
+        parts.insert(1, new_secret);
         let verdict = place_verdict(page, overview, &mut parts, width, height);
         (verdict, parts)
     } else {
@@ -140,8 +149,11 @@ fn change_parts(
 ) -> Vec<Part> {
     let checks = overview.text.checks_besides_verdict();
     let mut parts = vec![checks.flat_map(|check| check_lines(check, width)).collect()];
-    if let Some(change) = page.plan.as_ref().and_then(|plan| plan.versions.as_ref()) {
-        parts.push(versions::lines(change, width));
+    if let Some(outline) = &overview.text.outline {
+        parts.extend([step_lines(steps, loss_heading(page), width), outline::steps(outline, width)]);
+        let gaps = parts.iter().filter(|part| !part.is_empty()).count();
+        parts.insert(1, outline::files(outline, width, height.saturating_sub(total_height(&parts) + gaps)));
+        return parts;
     }
 
     let totals = totals_line(&steps, loss_heading(page));
@@ -175,7 +187,7 @@ fn place_verdict(page: &OperationPage, overview: &Overview, parts: &mut [Part], 
     let (level, sentence) = verdict(page, overview);
     let verdict = level_marker(level) + plain(format!(" {sentence}"));
     let scroll_hint_width = if total_height(parts) > height { SCROLL_HINT_WIDTH } else { 0 };
-    if TITLE.len() + TITLE_SPACING + verdict.width() + scroll_hint_width <= width {
+    if title(page).len() + TITLE_SPACING + verdict.width() + scroll_hint_width <= width {
         return verdict;
     }
     parts[0].splice(..0, bullet(&level_marker(level), sentence, width));
@@ -239,9 +251,9 @@ fn what_will_remain_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> P
 
 /// A step may stand for many objects and give only their number. This lists the names of those objects, under a heading
 /// for each such step.
-fn names_behind_counts(steps: &[PlanLine], width: usize) -> Vec<Text> {
+fn names_behind_counts<'a>(steps: impl Iterator<Item = &'a PlanLine>, width: usize) -> Vec<Text> {
     let mut lines = Vec::new();
-    for step in steps.iter().filter(|step| !step.names.is_empty()) {
+    for step in steps.filter(|step| !step.names.is_empty()) {
         lines.extend([Text::default(), plain(&step.subject) + dim(":")]);
         lines.extend(names_by_prefix(&summary::short_names(step), width));
     }

@@ -6,7 +6,7 @@ use wardroom_view::plan_text::{Route, RouteChange};
 
 use crate::screens::parts::layout::rows_that_fit;
 use crate::theme::{Tone, symbol};
-use crate::widgets::{Text, accent, bad, dim, heading, names, plain, strong, styled};
+use crate::widgets::{SafeText, Text, accent, bad, dim, heading, plain, strong, styled};
 
 /// The maximum number of lines that the diagram spends on grants that the operation does not change.
 const MAX_UNCHANGED_LINES: usize = 3;
@@ -153,7 +153,7 @@ fn other_columns(route: &Route, columns: &Columns) -> Text {
         RouteChange::Removed => (Tone::Plain, bad("  taken away")),
         RouteChange::Added => (Tone::Strong, accent("  new")),
     };
-    let service = styled(names::shortened(&route.service, columns.service - WIRE_WIDTH), name_tone);
+    let service = styled(SafeText::new(&route.service).cut_middle(columns.service - WIRE_WIDTH), name_tone);
     let has_file_column = columns.file > 0;
     let file = if has_file_column {
         with_wire(styled(file_label(route), name_tone), columns.file, route)

@@ -19,6 +19,7 @@ use crate::model::operation::Changed;
 use crate::model::overlay::{Command, Overlay, TextPage};
 use crate::model::size::WIDE;
 use crate::model::{Level, Link, Model, TABS};
+use crate::operations::OperationId;
 use crate::screens::{Canvas, lesson};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, dim, good, key, plain, strong, styled, to_u16, warning, wrap};
@@ -40,10 +41,17 @@ pub fn draw_header(canvas: &mut Canvas<'_>, model: &Model) {
     let area = canvas.area();
     let is_wide = area.width >= WIDE;
     let gap = if is_wide { "   " } else { "  " };
-    let status = join_texts(status_items(model, is_wide), gap);
-    let status_x = canvas.text_right_aligned((MARGIN, 0), area.width - 2 * MARGIN, status);
-
-    let title = header_title(model, canvas.theme.is_ascii, is_wide);
+    // The cluster's name is never given up. The program's name goes first, then an outdated count of workers.
+    let fits = |title: &Text, status: &Text| to_u16(title.width() + status.width()) + 3 * MARGIN <= area.width;
+    let mut items = status_items(model, is_wide);
+    let mut title = header_title(model, canvas.theme.is_ascii, is_wide || model.identity_label().is_none());
+    if !fits(&title, &join_texts(items.clone(), gap)) {
+        title = header_title(model, canvas.theme.is_ascii, false);
+    }
+    if !fits(&title, &join_texts(items.clone(), gap)) && model.stale_since_ms().is_some() {
+        items.retain(|item| !item.to_plain_string().contains(" worker"));
+    }
+    let status_x = canvas.text_right_aligned((MARGIN, 0), area.width - 2 * MARGIN, join_texts(items, gap));
     canvas.text((MARGIN, 0), status_x.saturating_sub(2 * MARGIN), title);
     if model.lock.is_none() {
         draw_tab_bar(canvas, model);
@@ -51,14 +59,13 @@ pub fn draw_header(canvas: &mut Canvas<'_>, model: &Model) {
 }
 
 /// The left part of the header: the program, the cluster, the context and the user.
-fn header_title(model: &Model, is_ascii: bool, is_wide: bool) -> Text {
+fn header_title(model: &Model, is_ascii: bool, names_program: bool) -> Text {
     let cluster_name =
         if model.cluster.cluster.is_some() { members::cluster_name(&model.cluster) } else { model.address.clone() };
     let name = lesson::header_label(model).unwrap_or(cluster_name);
     let anchor = if is_ascii { "" } else { "⚓ " };
     let identity = model.identity_label();
-    // On a narrow screen, the user's identity matters more than the program's name.
-    let program = if identity.is_some() && !is_wide { Text::default() } else { strong("wardroom") + "  ".into() };
+    let program = if names_program { strong("wardroom") + "  ".into() } else { Text::default() };
 
     let mut title = accent(anchor) + program + accent(name);
     if let Some(context) = &model.options.context {
@@ -336,6 +343,8 @@ struct KeyLabel {
 enum Priority {
     /// The keys for the menu and the help. All other actions can be found through them, so they are never dropped.
     Always,
+    /// The actions that the console exists for.
+    Main,
     /// Users are unlikely to guess these keys.
     High,
     Normal,
@@ -343,11 +352,20 @@ enum Priority {
     Low,
 }
 
+const MAIN_OPERATIONS: [OperationId; 5] = [
+    OperationId::CreateSecret,
+    OperationId::GrantSecret,
+    OperationId::RotateSecret,
+    OperationId::RevokeSecret,
+    OperationId::WithdrawSecret,
+];
+
 /// Decides how long a key stays in the key bar when not all keys fit.
 fn key_priority(binding: &Binding, terminal_width: u16) -> Priority {
     match binding.action {
         Action::Menu | Action::Help => Priority::Always,
-        Action::Leak | Action::NextTab => Priority::High,
+        Action::Change(id) if MAIN_OPERATIONS.contains(&id) => Priority::Main,
+        Action::NextTab | Action::Logs => Priority::High,
         // A key is obvious if users try it without being told.
         _ if binding.is_obvious && terminal_width < WIDE => Priority::Low,
         _ => Priority::Normal,
@@ -363,8 +381,11 @@ fn key_labels(model: &Model, terminal_width: u16) -> Vec<KeyLabel> {
         let priority = key_priority(binding, terminal_width);
         labels.push(KeyLabel { key: bound_key, action, priority, x: 0, width: to_u16(text.width()), text });
     }
-    // The key for the next tab goes to the end, followed only by the keys that are always shown.
-    labels.sort_by_key(|label| (label.priority == Priority::Always, label.action == Action::NextTab));
+    // The main keys come first. The key for the next tab goes to the end, followed only by those that are always shown.
+    labels.sort_by_key(|label| {
+        let main_position = MAIN_OPERATIONS.iter().position(|id| label.action == Action::Change(*id));
+        (label.priority == Priority::Always, label.action == Action::NextTab, main_position.unwrap_or(usize::MAX))
+    });
 
     let gap = if terminal_width >= WIDE { 3 } else { 2 };
     let status_width = to_u16(dim(key_bar_status(model)).width());

@@ -5,7 +5,7 @@ use wardroom_view::{format, time};
 
 use super::layout::{
     BLANK_LINE, HEADINGS_HEIGHT, MARGIN, TITLE_HEIGHT, blank_line_if, content_width, first_lines, line_at,
-    table_height, wrap_width,
+    rows_that_fit, table_height, wrap_width,
 };
 use super::tabs;
 use crate::model::geometry::NO_ROW;
@@ -13,7 +13,7 @@ use crate::model::{FOLDED_ROWS_KEY, Folded, List, ListId, Model, Sort, SortOrder
 use crate::rows::details::wrapped;
 use crate::rows::lists;
 use crate::rows::lists::secrets::search;
-use crate::rows::{Fold, Table, Tree};
+use crate::rows::{Fold, Table, Tree, by_stack};
 use crate::screens::Canvas;
 use crate::theme::symbol;
 use crate::widgets::text::Hint;
@@ -176,13 +176,12 @@ pub fn draw_body(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: ListId,
     let lines = visible_lines(list, table, first_row, rows_area.as_size());
 
     // If the list is drawn as a tree, hide the column that names each row's group, since the tree already shows that.
-    let tree = if is_in_default_order(model, list) { table.tree.as_ref() } else { None };
     let mut hidden_columns = model.hidden_columns.get(&id).cloned().unwrap_or_default();
-    if let Some(tree) = tree {
+    if let Some(tree) = table.tree.as_ref().filter(|_| is_in_default_order(model, list)) {
         hidden_columns.push(tree.column.to_owned());
     }
 
-    let rows: Vec<Vec<Text>> = lines.iter().map(|line| line_cells(list, table, tree, line, area.width)).collect();
+    let rows: Vec<Vec<Text>> = lines.iter().map(|line| line_cells(model, list, table, line, area.width)).collect();
     let options = table::Options {
         previous_widths: &list.viewport.columns.widths,
         scrolled_columns: list.skipped_columns,
@@ -321,7 +320,8 @@ fn last_cell_wrap_width(table: &Table<'_>, table_width: u16) -> Option<usize> {
 }
 
 /// The table cells of one line. A group heading has none, because it is drawn across all columns afterwards.
-fn line_cells(list: &List, table: &Table<'_>, tree: Option<&Tree<'_>>, line: &Line, table_width: u16) -> Vec<Text> {
+fn line_cells(model: &Model, list: &List, table: &Table<'_>, line: &Line, table_width: u16) -> Vec<Text> {
+    let is_grouped = is_in_default_order(model, list);
     match line {
         Line::Heading(_) => Vec::new(),
         Line::Continued(_, text) => {
@@ -330,13 +330,13 @@ fn line_cells(list: &List, table: &Table<'_>, tree: Option<&Tree<'_>>, line: &Li
             cells
         }
         Line::Row(row) => {
-            let mut cells = table.cells(&list.keys[*row]);
+            let mut cells = by_stack::cells(table, &list.keys, *row, is_grouped);
             if let Some(width) = last_cell_wrap_width(table, table_width)
                 && let Some(last_cell) = cells.last_mut()
             {
                 *last_cell = wrapped(last_cell, width).into_iter().next().unwrap_or_default();
             }
-            if let Some(tree) = tree
+            if let Some(tree) = table.tree.as_ref().filter(|_| is_grouped)
                 && let Some(branch) = tree_branch(list, tree, *row)
                 && let Some(first_cell) = cells.first_mut()
             {
@@ -421,14 +421,20 @@ pub fn draw_static_filling(
         return Some((section.height, table::Layout::default()));
     }
     let visible_count = usize::from(inner.height.saturating_sub(headings_height));
-    let rows: Vec<Vec<Text>> = keys.iter().take(visible_count).map(|key| table.cells(key)).collect();
+    // A single line is better spent on a row than on the count of the others.
+    let row_count = rows_that_fit(keys.len(), visible_count).max(1);
+    let rows: Vec<Vec<Text>> = (0..row_count).map(|index| by_stack::cells(table, &keys, index, true)).collect();
     let column_layout = table::draw_with(canvas, inner, &table.columns, &rows, table::Options::default());
+    if row_count < keys.len() {
+        let note = dim(format!("and {} more", format::number(keys.len() - row_count)));
+        canvas.lines(below(inner, headings_height + to_u16(row_count)), [note]);
+    }
     Some((section.height, column_layout))
 }
 
 /// Returns the keys of the table's rows, except for the foldable ones, such as stopped tasks.
 pub fn current_row_keys(table: &Table<'_>) -> Vec<String> {
-    table.rows().into_iter().filter(|row| !row.is_foldable).map(|row| row.key.into_owned()).collect()
+    by_stack::keys(table, table.rows().into_iter().filter(|row| !row.is_foldable).collect(), &List::default())
 }
 
 /// Highlights the selected row, if it is visible, and moves the terminal's cursor to it.

@@ -1,13 +1,7 @@
-//! Suggests what a newcomer can try, on each screen of a demo and on a new cluster that is still empty.
+//! Suggests what a newcomer can try, on each screen of a demo.
 
-use ratatui::layout::Rect;
-
-use super::layout::BLANK_LINE;
 use crate::keymap::{self, Context};
 use crate::model::{Model, ScreenId};
-use crate::screens::Canvas;
-use crate::theme::Tone;
-use crate::widgets::{Text, below, key, plain, to_u16};
 
 /// A one-line tip for the current screen of a demo. `None` if the user could not follow the tip at the moment.
 pub fn demo_tip(model: &Model) -> Option<&'static str> {
@@ -35,16 +29,4 @@ pub fn demo_tip(model: &Model) -> Option<&'static str> {
         ScreenId::Audit(_) => "Try: press / and type who=ben",
         _ => return None,
     })
-}
-
-pub const PRODUCT_SUMMARY: &str = "wardroom stores secrets encrypted, delivers them to services and rotates them.";
-pub const WELCOME_HEIGHT: u16 = 12;
-
-/// Draws the first steps for a cluster that is still empty.
-pub fn draw_welcome(canvas: &mut Canvas<'_>, area: Rect) {
-    let inner = canvas.section(area, "Start here", Text::default());
-    let offers = [("T", "try the demo"), ("L", "take a lesson"), ("n", "create a secret")];
-    canvas.lines(inner, offers.map(|(letter, offer)| key(letter) + plain(format!("  {offer}"))));
-    let text = "This cluster runs inside the console. Quitting stops it; its secrets stay on disk, encrypted.";
-    canvas.paragraph(below(inner, to_u16(offers.len()) + BLANK_LINE), text, Tone::Dim);
 }

@@ -17,7 +17,7 @@ pub fn advance(state: &mut OperationPage) {
 
     let is_stuck_in_text_field = state.page.form.focus == previous_focus && state.page.form.takes_text();
     if is_stuck_in_text_field && state.note.is_none() {
-        state.note = Some((Level::Warn, "this command cannot run yet: see the reason below".to_owned()));
+        state.note = Some((Level::Warn, "this cannot run yet: see the reason below".to_owned()));
     }
 }
 

@@ -49,9 +49,8 @@ pub fn open_selected(model: &mut Model, id: OperationId) {
 /// have been recorded with the old layout: on any page in a lesson of the old file format, and on the page for granting
 /// a secret in every lesson.
 fn lesson_expects_former_page(model: &Model, id: OperationId) -> bool {
-    let Some(lesson_state) = &model.lesson_state else { return false };
-    let is_demonstrating = !lesson_state.pending_keys.is_empty();
-    is_demonstrating && (lesson_state.lesson.format == Format::First || id == OperationId::GrantSecret)
+    let is_first_format = model.lesson_state.as_ref().is_some_and(|state| state.lesson.format == Format::First);
+    model.is_demonstrating() && (is_first_format || id == OperationId::GrantSecret)
 }
 
 /// Opens the page of an operation, and starts to compute its plan.
@@ -126,11 +125,24 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
 
 /// Handles a key that moves the focus, scrolls the plan or edits a field, and then brings the plan up to date.
 fn handle_form_key(model: &mut Model, action: Option<Action>, key: Key) {
+    let is_demonstrating = model.is_demonstrating();
+    if action == Some(Action::Accept)
+        && let Some(state) = model.operation.as_mut().filter(|state| state.page.form.focused_list().is_some())
+    {
+        // Where the focus goes next depends on whether this choice completes the form.
+        state.page.form.accept_in_list();
+        plan::refresh(model);
+    }
     let Some(state) = &mut model.operation else { return };
     let previous_focus = state.page.form.focus;
     let is_typing_name = state.name_to_confirm().is_some();
+    // Lessons were written for lists in which these arrows moved to another field.
+    let is_in_list = state.page.form.focused_list().is_some() && !is_demonstrating;
     match action {
         Some(Action::Accept) => focus::advance(state),
+        Some(Action::Next | Action::Previous) if matches!(key.code, Code::Down | Code::Up) && is_in_list => {
+            state.page.form.step_in_list(if key.code == Code::Down { 1 } else { -1 });
+        }
         Some(Action::Next) => {
             // The down arrow has this action too, but only tab completes a path.
             let has_completed_path = key.code == Code::Tab && paths::complete(state);

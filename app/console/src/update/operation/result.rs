@@ -11,7 +11,10 @@ use crate::keymap::{self, Context};
 use crate::model::operation::Changed;
 use crate::model::overlay::{Reveal, RevealStage, TextPage, validate_token};
 use crate::model::{Dirty, FollowedChanges, Level, Model, Overlay, RevealKind, ScreenId};
-use crate::operations::{ConsoleChange, Operation, format_cluster_error, format_error_line};
+use crate::operations::{
+    ConsoleChange, Operation, OperationId, Origin, Page, Subject, format_cluster_error, format_error_line,
+    in_form_words,
+};
 use crate::theme::Tone;
 use crate::update::{lock, navigation, text_pages};
 use crate::widgets::{Text, dim, plain, styled, wrap};
@@ -62,9 +65,12 @@ fn on_page_change_finished(model: &mut Model, transcripts: Vec<Transcript>) {
 
     if let [Transcript { outcomes, .. }] = transcripts.as_slice()
         && let [Outcome::Accepted(_, change)] = outcomes.as_slice()
-        && let Some(screen) = progress_screen(model, change)
+        && let Some(screen) = progress_screen(model, &state.page, change)
     {
         navigation::show(model, screen);
+    }
+    if let Some(Subject::Secret(secret)) = state.page.subjects.first() {
+        model.last_subject = Some(secret.id.clone());
     }
 
     // `operator rm` prints a note only if the removed operator could read values that are still current. In that case,
@@ -119,7 +125,8 @@ fn show_error_on_page(model: &mut Model, transcript: &Transcript, error: &Report
     }
 
     if let Some(state) = &mut model.operation {
-        state.note = Some((Level::Bad, format_cluster_error(error, &model.cluster)));
+        let text = format_cluster_error(error, &model.cluster);
+        state.note = Some((Level::Bad, if state.page.form.fields.is_empty() { text } else { in_form_words(&text) }));
         state.failure_output = output_lines(transcript);
         state.failure_output.extend(important_notes(&transcript.notes).map(|note| plain(note.line())));
     }
@@ -284,18 +291,28 @@ fn output_lines(transcript: &Transcript) -> Vec<Text> {
 }
 
 /// Returns the screen that shows the progress of a change, or `None` if the console should stay on the current screen.
-fn progress_screen(model: &Model, change: &Change) -> Option<ScreenId> {
+fn progress_screen(model: &Model, page: &Page, change: &Change) -> Option<ScreenId> {
     // The Leak screen is a checklist that shows the progress of its own steps, so stay on it.
     if matches!(model.screen(), ScreenId::Leak { .. }) {
         return None;
     }
     let shows_grants = matches!(model.screen(), ScreenId::Secrets | ScreenId::Secret(_) | ScreenId::Grants);
+    // A change of the selected row leaves that row selected. The keys of a trainer's own lesson, though, were written
+    // for a console that moved on.
+    let is_about_selection = match page.origin {
+        Some(Origin::Action(id)) => id != OperationId::CreateService,
+        Some(Origin::Typed(_)) => false,
+        None => page.console_change.is_some(),
+    };
+    let is_own_lesson = model.lesson_state.as_ref().is_some_and(|lesson| lesson.number.is_none());
+    let stays = (is_about_selection || *model.screen() == ScreenId::Cluster) && !is_own_lesson;
     Some(match change {
         // After a revoke, the Leak screen shows the result. Not during a lesson, though, whose next keys would not work
         // there.
         Change::Erasure { secret_name, version, .. } if model.lesson_state.is_none() => {
             ScreenId::Leak { secret: secret_name.clone(), version: version.to_proto(), is_result: true }
         }
+        _ if stays => return None,
         // The cluster map animates rotations and erasures, so there is no need to leave it.
         Change::Rotation { .. } | Change::Erasure { .. } if *model.screen() == ScreenId::Cluster => return None,
         Change::Rotation { secret_id, .. } | Change::Erasure { secret_id, .. } => ScreenId::Secret(secret_id.clone()),

@@ -1,7 +1,7 @@
 //! Describes the teams, which appear as group headings in the list of people. Also draws the access tree, which shows a
 //! team's services and the secrets of each.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
 use wardroom_api::teams::owns;
@@ -50,6 +50,9 @@ pub static TEAMS: Description = Description {
 
 /// The access tree names a team's unused secrets only if there are at most this many. Otherwise it shows their number.
 const UNUSED_NAMES_MAX: usize = 5;
+/// With more services or longer names than these, the access tree counts the services by stack.
+const NAMED_SERVICES_MAX: usize = 8;
+const NAME_WIDTH_MAX: usize = 20;
 
 /// Counts the secrets that each team owns, and stores the result in the screen cache.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
@@ -144,6 +147,11 @@ impl<'a> AccessScope<'a> {
             _ => None,
         }
     }
+
+    /// A team can only read a secret that it does not own.
+    fn only_reads(self, secret_name: &str) -> bool {
+        matches!(self, Self::Team(team) if !owns(&team.patterns, secret_name))
+    }
 }
 
 /// Returns the tree of accessible services and secrets as a property for the details pane. On a very wide screen the
@@ -165,6 +173,13 @@ pub fn access_tree(model: &Model, scope: AccessScope<'_>, max_lines: usize) -> V
         AccessScope::Team(team) => access::team_services(&model.cluster, team),
     };
     services.sort_by_key(|service| Natural(format::service_name(service)));
+
+    let has_long_name = services.iter().any(|service| format::service_name(service).len() > NAME_WIDTH_MAX);
+    if (services.len() > NAMED_SERVICES_MAX || has_long_name)
+        && services.iter().any(|service| format::stack_name(service).is_some())
+    {
+        return stack_lines(model, &services, scope, max_lines);
+    }
 
     let mut branches = Vec::new();
     let mut free_lines = max_lines;
@@ -190,6 +205,32 @@ pub fn access_tree(model: &Model, scope: AccessScope<'_>, max_lines: usize) -> V
     }
     if lines.is_empty() {
         lines.push(dim("nothing yet"));
+    }
+    lines
+}
+
+/// Counts the services and their secrets by stack, for a scope with too many services to name.
+fn stack_lines(model: &Model, services: &[&Service], scope: AccessScope<'_>, max_lines: usize) -> Vec<Text> {
+    let mut stacks: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();
+    for service in services {
+        stacks.entry(format::stack_name(service).unwrap_or("no stack")).or_default().push(service);
+    }
+    let name_width = stacks.keys().take(max_lines).map(|name| name.len()).max().unwrap_or(0);
+
+    let mut lines = Vec::new();
+    for (name, services) in stacks.iter().take(max_lines) {
+        let ids: BTreeSet<&str> = services.iter().copied().flat_map(access::granted_secret_ids).collect();
+        let counts = format!("{}, {}", format::count(services.len(), "service"), format::count(ids.len(), "secret"));
+        let secrets = ids.iter().filter_map(|id| model.cluster.secrets.get(*id));
+        let shared = match secrets.filter(|secret| scope.only_reads(&secret.name)).count() {
+            0 => Text::default(),
+            count => warning(format!(", {} shared", format::number(count))),
+        };
+        lines
+            .push(strong(*name) + line(format!(" {}─ ", "─".repeat(name_width - name.len()))) + plain(counts) + shared);
+    }
+    if stacks.len() > max_lines {
+        lines.push(dim(format!("and {}", format::count(stacks.len() - max_lines, "more stack"))));
     }
     lines
 }
@@ -262,12 +303,10 @@ fn name_length(leaf: &Leaf<'_>) -> usize {
     }
 }
 
-/// Says what may be done with a secret. A team can only read a secret that it does not own.
 fn rights_text(scope: AccessScope<'_>, secret_name: &str) -> Text {
-    match scope {
-        AccessScope::Team(team) if !owns(&team.patterns, secret_name) => {
-            warning(symbol::GOOD) + plain(" read") + dim(", shared by an admin")
-        }
-        _ => good(symbol::GOOD) + dim(" read and change"),
+    if scope.only_reads(secret_name) {
+        warning(symbol::GOOD) + plain(" read") + dim(", shared by an admin")
+    } else {
+        good(symbol::GOOD) + dim(" read and change")
     }
 }

@@ -28,7 +28,7 @@ pub enum FileState {
     Stopping,
     /// A rotation has delivered the new version, and is waiting for the task's program to read it. If the program does
     /// not do so in time, the rotation restarts the task.
-    Monitored,
+    Watched,
     Verified,
     /// The value was copied into a Docker Swarm. Unlike a worker, Docker does not confirm what it has stored.
     Unverified,
@@ -61,7 +61,7 @@ impl FileState {
         } else if has_outdated_version(view, file_record) {
             Self::Old
         } else if rotation_awaits_read(view, file_record) {
-            Self::Monitored
+            Self::Watched
         } else {
             Self::Verified
         }
@@ -87,7 +87,7 @@ impl FileState {
             Self::MustBeErased | Self::Failed => styled(symbol::BAD, Tone::Bad),
             Self::Unknown => styled(symbol::UNKNOWN, Tone::Warning),
             Self::Unanswered => styled(symbol::UNKNOWN, Tone::Dim),
-            Self::Arriving | Self::Stopping | Self::Monitored => styled(symbol::UNDER_WAY, Tone::Accent),
+            Self::Arriving | Self::Stopping | Self::Watched => styled(symbol::UNDER_WAY, Tone::Accent),
             Self::Verified => styled(symbol::GOOD, Tone::Good),
             Self::Unverified => styled(symbol::UNVERIFIED, Tone::Accent),
             Self::Old => styled(symbol::WAITING, Tone::Warning),
@@ -99,7 +99,7 @@ impl FileState {
     pub fn tint(self) -> Option<Tint> {
         match self {
             Self::MustBeErased | Self::Failed => Some(Tint::Bad),
-            Self::Arriving | Self::Stopping | Self::Monitored | Self::Unverified => Some(Tint::Accent),
+            Self::Arriving | Self::Stopping | Self::Watched | Self::Unverified => Some(Tint::Accent),
             Self::Verified => Some(Tint::Good),
             Self::Old | Self::Unknown => Some(Tint::Warning),
             Self::Unanswered | Self::Erased => None,
@@ -116,7 +116,7 @@ impl FileState {
             Self::Arriving,
             Self::Stopping,
             Self::Old,
-            Self::Monitored,
+            Self::Watched,
             Self::Verified,
             Self::Unanswered,
             Self::Erased,

@@ -55,6 +55,7 @@ pub static MEMORY: Description = Description {
         actions::OPEN,
         actions::ROTATE_SECRET,
         actions::PAUSE_ROTATION,
+        actions::SERVICE_LOGS,
         actions::REVOKE_SECRET,
         actions::SHOW_LEAK,
         actions::CREATE_SECRET,
@@ -181,17 +182,17 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
         search::set_rows(model, id, list, max_rows);
         return;
     }
-    // Until the user presses a key in a demo, automatically select whichever secret is being rotated, so that the map
-    // shows the rotation. In all other cases, only the user moves the selection.
+    // A demo opens while its samples are still being created. Until the user presses a key, the selection follows an
+    // operator's rotation, which is the last of them. In all other cases, only the user moves the selection.
     let is_unattended = model.is_demo && !model.has_had_input && model.lesson_state.is_none();
-    if is_unattended && let Some(rotating_id) = model.states.ids_in_state(SecretState::Rotating).first() {
+    if is_unattended && let Some(rotating_id) = manually_rotating_id(model) {
         list.selected = Some(rotating_id.clone());
     }
 
     let mut keys = if map_cache.groups.is_empty() {
         Rc::clone(&model.secrets.in_memory_ids)
     } else {
-        Rc::new(grouped_keys(model))
+        Rc::new(grouped_keys(model, list))
     };
     // `in_memory_ids` lacks the secrets that workers have only inside the files of templates.
     for secret_id in &map_cache.only_in_templates {
@@ -223,15 +224,14 @@ fn ensure_listed(keys: &mut Rc<Vec<String>>, old_list: &List, secret_id: &String
 }
 
 /// Returns the row keys of a grouped list: the secrets that are being rotated or erased, and then the groups.
-fn grouped_keys(model: &Model) -> Vec<String> {
+fn grouped_keys(model: &Model, list: &List) -> Vec<String> {
     let changing_states = [SecretState::Rotating, SecretState::Paused, SecretState::Erasing];
     let changing_ids = changing_states.into_iter().flat_map(|state| model.states.ids_in_state(state));
     let mut keys: Vec<String> = changing_ids.take(ABOVE_GROUPS_MAX).cloned().collect();
     // The cluster map beside the list highlights the selected secret, so list at least one secret on its own.
-    if keys.is_empty()
-        && let Some(first_id) = model.secrets.in_memory_ids.first()
-    {
-        keys.push(first_id.clone());
+    if keys.is_empty() {
+        let previous = list.keys.first().filter(|key| model.cluster.secrets.contains_key(*key));
+        keys.extend(previous.cloned().or_else(|| initial_secret_id(model)));
     }
     // A group with a single secret has the key of that secret, which may already be listed.
     let all_group_keys = model.screen_cache.map.groups.iter().map(SecretGroup::key);
@@ -241,22 +241,20 @@ fn grouped_keys(model: &Model) -> Vec<String> {
 }
 
 /// Chooses the secret that is selected initially: one that an operator is rotating, or else the one with the most
-/// files among the first `ROWS_MAX` secrets in memory.
-///
-/// Automatic rotations are ignored. Otherwise their timing would decide which secret the user's next key press acts on.
+/// files.
 fn initial_secret_id(model: &Model) -> Option<String> {
-    let rotating_ids = model.states.ids_in_state(SecretState::Rotating);
-    if let Some(id) = rotating_ids.iter().find(|id| is_rotated_manually(model, id)) {
-        return Some(id.clone());
-    }
     // `max_by_key` returns the last maximum, so the reverse order makes the first name win a tie.
-    let candidates = model.secrets.in_memory_ids.iter().take(ROWS_MAX).rev();
-    candidates.max_by_key(|id| model.states.files_of_secret(id).total()).cloned()
+    let in_memory = model.secrets.iter().rev().filter(|(_, entry)| entry.is_in_memory);
+    manually_rotating_id(model).or_else(|| Some(in_memory.max_by_key(|(_, entry)| entry.files.total())?.0)).cloned()
 }
 
-fn is_rotated_manually(model: &Model, secret_id: &str) -> bool {
-    let Some(rotation) = model.cluster.rotation_of_secret(secret_id) else { return false };
-    matches!(rotation.cause(), RotationCause::Operator | RotationCause::Unspecified)
+/// Automatic rotations are ignored. Otherwise their timing would decide which secret the user's next key acts on.
+fn manually_rotating_id(model: &Model) -> Option<&String> {
+    model.states.ids_in_state(SecretState::Rotating).iter().find(|id| {
+        let rotation = model.cluster.rotation_of_secret(id);
+        rotation
+            .is_some_and(|rotation| matches!(rotation.cause(), RotationCause::Operator | RotationCause::Unspecified))
+    })
 }
 
 /// Finds the group that has this row key. A group with a single secret is shown as that secret instead.

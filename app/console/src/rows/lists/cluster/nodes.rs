@@ -65,7 +65,7 @@ pub static TASKS: Description = Description {
     details: tasks::details,
     open: Destination::service,
     actions: &[SET_AVAILABILITY, PROMOTE_OR_DEMOTE, actions::BREAK_NODE],
-    ..Description::new(|model| tasks::table(model, |task| task.node_id == model.screen().object_id()))
+    ..Description::new(|model| tasks::table_by_stack(model, |task| task.node_id == model.screen().object_id(), None))
 };
 
 pub static JOINED: Description = Description {

@@ -38,10 +38,10 @@ pub const BACK_UP: Binding = Binding::change("backup", NO_KEY, OperationId::Back
     .menu("back up")
     .help("save the cluster in an encrypted file");
 pub const TRY_DEMO: Binding = Binding::new("try-demo", &[char_key('T')], Action::Start("demo"))
-    .bar("try the demo")
+    .menu("try the demo")
     .help("a temporary cluster with samples");
 pub const LESSONS: Binding = Binding::new("lessons", &[char_key('L')], Action::Start("learn"))
-    .bar("lessons")
+    .menu("lessons")
     .help("thirteen lessons on a temporary cluster");
 pub const ALL_CHECKS: Binding =
     Binding::new("checks", NO_KEY, Action::Checks).menu("all checks").help("include passed and muted checks");

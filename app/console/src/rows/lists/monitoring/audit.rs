@@ -284,25 +284,12 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
     let what = outcome_symbol(record) + " ".into() + sentence(model, record);
     let Some(sequences) = group else { return Some(vec![time, who, what, dim(record_note(model, record))]) };
 
-    let other_count = sequences.len() - 1;
-    let others = if is_automatic_rotation(record) {
-        format::count(other_count, "earlier rotation")
-    } else {
-        format!("{} more", format::number(other_count))
-    };
-    Some(vec![time, who, what + accent(format!(" and {others}")), dim(expand_or_collapse_hint(model, key))])
-}
-
-/// Returns the hint that tells the user how to expand or collapse the group of similar records with this row key.
-fn expand_or_collapse_hint(model: &Model, key: &str) -> &'static str {
+    // The count has a column of its own, so that a long sentence cannot push it out.
     let is_open = model.list(ListId::Audit).is_some_and(|list| list.open_folds.contains(key));
-    if model.size.width < WIDE {
-        "enter"
-    } else if is_open {
-        "enter hides them"
-    } else {
-        "enter shows them"
-    }
+    let arrow = if is_open { symbol::DOWN } else { symbol::RIGHT };
+    let hint = if is_open { ": enter hides them" } else { ": enter shows them" };
+    let others = accent(format!("{arrow} {} more", format::number(sequences.len() - 1)));
+    Some(vec![time, who, what, others + dim(if model.size.width < WIDE { "" } else { hint })])
 }
 
 /// Returns the note in the last column of an audit record's row.

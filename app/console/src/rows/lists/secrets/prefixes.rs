@@ -14,7 +14,7 @@ use crate::model::secret_order::Entry;
 use crate::model::{List, ListId, Model, group_key, group_name};
 use crate::rows::Cell;
 use crate::theme::{Tone, symbol};
-use crate::widgets::{Text, dim, plain, styled};
+use crate::widgets::{Text, dim, styled};
 
 /// A list of up to this many secrets is shown in full, without grouping them by name prefix.
 const UNFOLDED_SECRETS_MAX: usize = 60;
@@ -281,8 +281,7 @@ pub fn state_counts(model: &Model, fold: &PrefixFold) -> Vec<Text> {
 /// number, and the state column only their most important state.
 pub fn fold_cell(model: &Model, fold: &PrefixFold, column: SecretColumn) -> Cell {
     match column {
-        SecretColumn::Name => fold_name(model, fold).into(),
-        SecretColumn::Version => plain(count_text(model, fold)).into(),
+        SecretColumn::Name => (fold_name(model, fold) + dim(format!(" {}", count_text(model, fold)))).into(),
         _ if is_loading(model) => Text::default().into(),
         SecretColumn::State => state_counts(model, fold).into_iter().next().unwrap_or_default().into(),
         SecretColumn::Due => due_cell(model, fold.due),

@@ -1,5 +1,5 @@
-//! Summarizes in one row all tasks of a service that receive a secret under the same file name. This is for screens
-//! that have no space for a row per task.
+//! Summarizes in one row the tasks of a service or a stack that receive a secret. This is for screens that have no
+//! space for a row per task.
 
 use std::collections::BTreeSet;
 
@@ -10,6 +10,7 @@ use wardroom_view::{format, grants, secrets, time};
 
 use super::readers::{self, Reader};
 use crate::model::Model;
+use crate::rows::lists::services::tasks::is_state_unknown;
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Text, bad, dim, plain, warning};
@@ -57,10 +58,8 @@ pub fn is_revoked(secret: &Secret, number: u32) -> bool {
 
 /// Summarizes the tasks that read one secret file in up to four cells: a symbol per task, the version, the workers, and
 /// the time of the last read. Readers in a Docker Swarm get three cells instead: their number, the oldest version among
-/// them, and their location. `readers` must not be empty.
+/// them, and their location.
 pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text> {
-    let view = &model.cluster;
-    let grant = readers[0].grant;
     let swarm_users: Vec<_> = readers.iter().filter_map(|reader| reader.in_swarm).collect();
     if let Some(oldest) = swarm_users.iter().min_by_key(|user| user.file_record.version) {
         let service_names: BTreeSet<&String> = swarm_users.iter().map(|user| &user.service.name).collect();
@@ -72,18 +71,35 @@ pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text
         return vec![dim("no running task")];
     }
 
-    let version = grants::effective_version(secret, grant);
-    let verified_count = grants::count_verified_tasks(view, &tasks, grant, version);
+    let versions: BTreeSet<u32> =
+        readers.iter().map(|reader| grants::effective_version(secret, reader.grant)).collect();
+    let unknown_count = tasks.iter().filter(|task| is_state_unknown(model, task)).count();
+    let verified_count = readers.iter().filter(|reader| is_verified(model, secret, reader)).count();
     let groups = [
         Dots { count: verified_count, symbol: symbol::GOOD, tone: Tone::Good },
-        Dots { count: tasks.len() - verified_count, symbol: symbol::UNDER_WAY, tone: Tone::Accent },
+        Dots { count: tasks.len() - verified_count - unknown_count, symbol: symbol::UNDER_WAY, tone: Tone::Accent },
+        Dots { count: unknown_count, symbol: symbol::UNKNOWN, tone: Tone::Warning },
     ];
     vec![
         dots(&groups, TASK_DOTS_MAX),
-        version_text(secret, version, verified_count, tasks.len()),
+        match Vec::from_iter(versions)[..] {
+            [version] => version_text(secret, version, verified_count, tasks.len()),
+            ref several => plain(secrets::version_names(several.iter().copied())),
+        },
         workers_text(model, &tasks),
         last_read_text(model, secret, &tasks),
     ]
+}
+
+/// Whether the reader is a task that is known to have the version that it should have.
+pub fn is_verified(model: &Model, secret: &Secret, reader: &Reader<'_>) -> bool {
+    let Some(task) = reader.task.filter(|task| !is_state_unknown(model, task)) else { return false };
+    grants::is_verified_in_all_tasks(
+        &model.cluster,
+        &[task],
+        reader.grant,
+        grants::effective_version(secret, reader.grant),
+    )
 }
 
 /// Shows the version that the tasks should have. If its delivery to some of them is not verified yet, the text counts

@@ -12,14 +12,14 @@ use crate::model::Model;
 use crate::model::size::{WIDE, WIDEST};
 use crate::operations::OperationId;
 use crate::rows::binding::Binding;
+use crate::rows::by_stack::ByStack;
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::files::FileState;
 use crate::rows::lists::services::swarm::caveat;
 use crate::rows::lists::services::{service, tasks};
 use crate::rows::{Cell, Description, Destination, Row, Selection, Table, cells};
 use crate::theme::symbol;
-use crate::widgets::names;
-use crate::widgets::{Column, Text, accent, bad, dim, good, line, plain, strong, warning};
+use crate::widgets::{Column, SafeText, Text, accent, bad, dim, good, line, plain, strong, warning};
 
 /// If any service in the list has a name longer than this, task names are shortened, for example from `api.1` to `1`.
 const SHORT_SERVICE_NAME_MAX: usize = 14;
@@ -103,7 +103,7 @@ pub fn find_readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
     for service in services {
         let mut tasks: Vec<&Task> = view.tasks_of_service(&service.id).filter(|task| format::is_active(task)).collect();
         tasks.sort_by_key(|task| (task.slot, &task.name));
-        for grant in service::grants_of(service).iter().filter(|grant| grant.secret_id == secret_id) {
+        for grant in wardroom_view::grants::of_service(service).iter().filter(|grant| grant.secret_id == secret_id) {
             let without_task = Reader { service, grant, task: None, in_swarm: None };
             if tasks.is_empty() {
                 readers.push(without_task);
@@ -127,8 +127,12 @@ fn files_heading(readers: &[Reader<'_>]) -> &'static str {
 pub fn table<'a>(model: &'a Model, secret_id: &str) -> Table<'a> {
     let readers = find_readers(model, secret_id);
     let secret = model.cluster.secrets.get(secret_id);
+    // The tree has no room for a name that is long because of its stack.
+    let has_long_name_in_stack = readers.iter().any(|reader| {
+        format::stack_name(reader.service).is_some() && format::service_name(reader.service).len() > NAME_MIN
+    });
     if let Some(secret) = secret
-        && readers.chunk_by(Reader::has_same_file).count() > TREE_FILES_MAX
+        && (readers.chunk_by(Reader::has_same_file).count() > TREE_FILES_MAX || has_long_name_in_stack)
     {
         return summary_table(model, secret, &readers);
     }
@@ -179,19 +183,32 @@ fn summary_table<'a>(model: &'a Model, secret: &'a Secret, readers: &[Reader<'a>
         columns.push(Column::new(files_heading(readers)).optional(4));
     }
     let readers_by_file: Vec<Vec<Reader<'a>>> = readers.chunk_by(Reader::has_same_file).map(<[_]>::to_vec).collect();
+    let all_readers = readers.to_vec();
+    let summary = move |stack: &str| {
+        let mut readers = all_readers.clone();
+        readers.retain(|reader| format::stack_name(reader.service) == Some(stack) && reader.in_swarm.is_none());
+        reader_summary::cells(model, secret, &readers)
+    };
+    let stack_of = |key: &str| format::stack_name(model.cluster.services.get(key.split('/').next()?)?);
+    let name_width = usize::from(model.size.width) * 2 / 5;
     Table::from_objects(
         columns,
         readers_by_file,
-        |readers| reader_row(&Reader { task: None, in_swarm: None, ..readers[0] }),
+        |readers| {
+            let lacks_file =
+                |reader: &Reader<'_>| reader.task.is_some() && !reader_summary::is_verified(model, secret, reader);
+            reader_row(&Reader { task: None, in_swarm: None, ..readers[0] })
+                .with_problem_flag(readers.iter().any(lacks_file))
+        },
         move |readers| summary_cells(model, secret, readers, shows_files),
     )
+    .with_stacks(ByStack { stack_of: Box::new(stack_of), summary: Box::new(summary), name_width })
 }
 
 /// Builds the row that sums up the tasks (`readers`) of one service that get the secret under the same file name.
 fn summary_cells(model: &Model, secret: &Secret, readers: &[Reader<'_>], shows_file: bool) -> Vec<Text> {
     let Reader { service, grant, .. } = readers[0];
-    let name = names::shortened(format::service_name(service), usize::from(model.size.width) * 2 / 5);
-    let mut cells = vec![strong(name)];
+    let mut cells = vec![plain(format::service_name(service))];
     cells.extend(reader_summary::cells(model, secret, readers));
     // Pad a short summary with empty cells, so that the following cells stay in their columns.
     cells.resize(1 + reader_summary::MAX_CELLS, Text::default());
@@ -275,7 +292,7 @@ fn reader_cells(model: &Model, reader: &Reader<'_>, position: TreePosition, layo
     if layout.has_long_name && model.size.width < WIDEST {
         delivery.verification = Text::default();
     }
-    let service_name = names::shortened(service_name, usize::from(model.size.width / 4).max(NAME_MIN));
+    let service_name = SafeText::new(service_name).cut_middle(usize::from(model.size.width / 4).max(NAME_MIN));
     cells![
         if position.is_first_of_service { strong(service_name) } else { Text::default() },
         file + branch + task_name(model, task, layout.has_long_name),

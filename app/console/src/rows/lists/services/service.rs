@@ -101,19 +101,15 @@ const ROTATION_BAR_WIDTH: usize = 6;
 /// If the cluster has at least this many services, each stack is collapsed into one row that the user can expand.
 const SERVICES_TO_FOLD_MIN: usize = 20;
 
-/// Returns the grants of a service, or none if it has no spec.
-pub fn grants_of(service: &Service) -> &[Grant] {
-    match &service.spec {
-        Some(spec) => &spec.grants,
-        None => &[],
-    }
-}
-
 /// Builds the table of one service's tasks. Only a wide table has time lines, because in a narrow one they would push
 /// out the column that says why a task has failed.
 pub fn tasks_table<'a>(model: &'a Model, service_id: &'a str, width: u16) -> Table<'a> {
-    let is_listed = move |task: &Task| task.service_id == service_id;
-    if width >= WIDE { tasks::table_with_time_lines(model, is_listed, width) } else { tasks::table(model, is_listed) }
+    let time_lines = (width >= WIDE).then(|| time_lines(model, service_id, width));
+    tasks::table(model, move |task| task.service_id == service_id, time_lines)
+}
+
+pub fn time_lines(model: &Model, service_id: &str, table_width: u16) -> tasks::TimeLines {
+    tasks::TimeLines::new(model, model.cluster.services.get(service_id).into_iter(), table_width)
 }
 
 /// Returns the title of the column with the grants' file names. It names the default directory, unless a grant has an
@@ -157,7 +153,7 @@ fn status_of(model: &Model, all_tasks: &TasksByService<'_>, service: &Service) -
 
 /// Returns the name of the stack below which the service is listed.
 fn listed_stack<'a>(model: &Model, service: &'a Service) -> Option<&'a str> {
-    let stack = stacks::stack_name(service)?;
+    let stack = format::stack_name(service)?;
     model.screen_cache.stacks.contains_key(stack).then_some(stack)
 }
 
@@ -353,17 +349,17 @@ fn service_cells(model: &Model, all_tasks: &TasksByService<'_>, service: &Servic
     let status = status_of(model, all_tasks, service);
     let tasks = tasks_of(all_tasks, service);
     let replicas = Replicas::count(model, service, tasks);
-    let stack = stacks::stack_name(service);
+    let stack = format::stack_name(service);
 
     // Below the row of a stack, names are shown without the stack's prefix.
     let is_below_stack = model.list(ListId::Services).is_some_and(|list| is_tree(model, list));
     let hidden_prefix = if is_below_stack { stack } else { None };
     let mut secret_names: Vec<&str> =
-        spec.grants.iter().map(|grant| stacks::strip_stack_prefix(hidden_prefix, &grant.secret_name)).collect();
+        spec.grants.iter().map(|grant| format::strip_stack_prefix(hidden_prefix, &grant.secret_name)).collect();
     secret_names.dedup();
 
     Some(cells![
-        plain(stacks::strip_stack_prefix(hidden_prefix, &spec.name)),
+        plain(format::strip_stack_prefix(hidden_prefix, &spec.name)),
         (replicas.text(model) + " ".into() + task_symbols(model, tasks, &replicas)).by_number(replicas.running),
         service_state(model, &service.id, &status),
         if secret_names.is_empty() { dim("-") } else { plain(secret_names.join(", ")) },
@@ -440,13 +436,14 @@ fn stack_state(model: &Model, all_tasks: &TasksByService<'_>, services: &[&Servi
 fn find_grant<'a>(model: &'a Model, key: &str) -> Option<(&'a Service, &'a Grant)> {
     let (service_id, target) = key.split_once('/')?;
     let service = model.cluster.services.get(service_id)?;
-    let grant = grants_of(service).iter().find(|grant| grant.target == target)?;
+    let grant = grants::of_service(service).iter().find(|grant| grant.target == target)?;
     Some((service, grant))
 }
 
 pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
     let service = model.cluster.services.get(service_id);
-    let grants = service.into_iter().flat_map(|service| grants_of(service).iter().map(move |grant| (service, grant)));
+    let grants =
+        service.into_iter().flat_map(|service| grants::of_service(service).iter().map(move |grant| (service, grant)));
     let (columns, cells) = Columns::<(&Service, &Grant)>::new()
         .with(Column::new("SECRET"), |(_, grant)| strong(&grant.secret_name))
         .with(Column::new(files_heading(grants)), |(_, grant)| plain(&grant.target))
@@ -461,7 +458,7 @@ pub fn grants_table<'a>(model: &'a Model, service_id: &str) -> Table<'a> {
 fn grant_rows<'a>(model: &Model, service: Option<&'a Service>) -> Vec<Row<'a>> {
     let Some(service) = service else { return Vec::new() };
     let mut rows = Vec::new();
-    for grant in grants_of(service) {
+    for grant in grants::of_service(service) {
         let key = format!("{}/{}", service.id, grant.target);
         let is_delivered = secrets::is_grant_delivered(&model.cluster, service, grant);
         rows.push(Row::new(key, &grant.secret_name).with_problem_flag(!is_delivered));

@@ -1,8 +1,7 @@
 //! Describes the stacks, which appear as group headings in the list of services.
 
 use wardroom_api::v1::Service;
-use wardroom_spec::compose::NAMESPACE_LABEL;
-use wardroom_view::format;
+use wardroom_view::format::{self, stack_name};
 use wardroom_view::order::Natural;
 
 use super::service;
@@ -41,22 +40,6 @@ pub static STACKS: Description = Description {
     ],
     ..Description::new(service::table)
 };
-
-/// Returns the name of the stack that the service belongs to.
-pub fn stack_name(service: &Service) -> Option<&str> {
-    Some(service.spec.as_ref()?.labels.get(NAMESPACE_LABEL)?)
-}
-
-/// Removes the prefix `STACK_` from a name, if the name has it.
-pub fn strip_stack_prefix<'a>(stack: Option<&str>, name: &'a str) -> &'a str {
-    if let Some(stack) = stack
-        && let Some(after_stack) = name.strip_prefix(stack)
-        && let Some(short_name) = after_stack.strip_prefix('_')
-    {
-        return short_name;
-    }
-    name
-}
 
 /// Collects the services and secrets of each stack in the screen cache.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {

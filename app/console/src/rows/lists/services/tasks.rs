@@ -5,12 +5,13 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 
 use wardroom_api::Labeled;
-use wardroom_api::v1::{FileRecordState, Reading, Rotation, RotationPhase, SecretFile, Task, TaskState};
+use wardroom_api::v1::{FileRecordState, Reading, Rotation, RotationPhase, SecretFile, Service, Task, TaskState};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, history, members, rotations, secrets, time};
 
 use crate::model::activity::{Event, HOUR_MS};
 use crate::model::{Model, ScreenId};
+use crate::rows::by_stack::ByStack;
 use crate::rows::details::{Details, Properties};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::files;
@@ -18,13 +19,16 @@ use crate::rows::lists::services::swarm::{is_sync_task, sync_task_state};
 use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Selection, Status, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, Track, dots};
-use crate::widgets::{Column, Text, bad, bar, dim, good, line, names, plain, sparkline, strong, to_u16, warning};
+use crate::widgets::{Column, SafeText, Text, bad, bar, dim, good, line, plain, sparkline, strong, to_u16, warning};
 
 pub static TASKS: Description = Description {
     select,
     details,
     open: Destination::service,
-    ..Description::new(|model| table_with_time_lines(model, |_| true, model.size.width))
+    ..Description::new(|model| {
+        let time_lines = TimeLines::new(model, model.cluster.services.values(), model.size.width);
+        table_by_stack(model, |_| true, Some(time_lines))
+    })
 };
 
 pub static ROTATIONS: Description = Description {
@@ -46,40 +50,90 @@ const TIME_LINE_MIN: u16 = 14;
 /// The width that is reserved for all columns other than the name and the time line.
 const OTHER_COLUMNS_WIDTH: u16 = 60;
 /// Long task names are shortened to fit the table, but never to less than this width.
-const NAME_MIN: u16 = 32;
+const NAME_MIN: usize = 26;
 /// The title of the time line column.
 pub const TIME_LINE: &str = "TIMELINE";
 
-/// Builds the table of the tasks for which `is_listed` is true.
-pub fn table<'a>(model: &'a Model, is_listed: impl Fn(&Task) -> bool + 'a) -> Table<'a> {
-    build_table(model, is_listed, max_name_width(model.size.width), None)
+/// The period that the time lines of a table of tasks cover, and their width.
+#[derive(Clone)]
+pub struct TimeLines {
+    pub period: Range<i64>,
+    pub width: u16,
 }
 
-/// Like [`table`], but with a time line for each task. The time lines fill up a table that is `width` columns wide.
-pub fn table_with_time_lines<'a>(model: &'a Model, is_listed: impl Fn(&Task) -> bool + 'a, width: u16) -> Table<'a> {
-    build_table(model, is_listed, max_name_width(width), Some(time_line_width(model, width)))
+impl TimeLines {
+    /// Covers the last hour, or the age of the services if that is less, and fills a table of this width.
+    pub fn new<'a>(model: &Model, services: impl Iterator<Item = &'a Service> + Clone, table_width: u16) -> Self {
+        let recent = recent_period(model);
+        let oldest_ms = services.clone().map(|service| service.created_at_ms).min().unwrap_or(recent.start);
+        let longest_name = services.map(|service| format::service_name(service).len()).max();
+        // A task is named after its service and its replica number.
+        let name_width = (longest_name.unwrap_or(0) + ".99".len()).min(max_name_width(model));
+        Self {
+            period: oldest_ms.clamp(recent.start, recent.end - 1)..recent.end,
+            width: table_width.saturating_sub(OTHER_COLUMNS_WIDTH + to_u16(name_width)).max(TIME_LINE_MIN),
+        }
+    }
 }
 
-/// Builds a table of tasks, which has a time line column if `time_line_width` is given.
+/// Builds the table of the tasks for which `is_listed` is true, if they belong to one service or one stack.
+pub fn table<'a>(model: &'a Model, is_listed: impl Fn(&Task) -> bool + 'a, time_lines: Option<TimeLines>) -> Table<'a> {
+    build_table(model, is_listed, max_name_width(model), time_lines)
+}
+
+/// Like [`table`], for tasks of any service, which are listed below their stacks.
+pub fn table_by_stack<'a>(
+    model: &'a Model,
+    is_listed: impl Fn(&Task) -> bool + Copy + 'a,
+    time_lines: Option<TimeLines>,
+) -> Table<'a> {
+    let view = &model.cluster;
+    let stack_of = |id: &str| {
+        // Stopped tasks are listed by time, behind their own summary row.
+        let task = view.tasks.get(id).filter(|task| format::is_active(task))?;
+        format::stack_name(view.services.get(&task.service_id)?)
+    };
+    let summary = move |stack: &str| {
+        let services = view.services.values().filter(|service| format::stack_name(service) == Some(stack));
+        let tasks = services.flat_map(|service| view.tasks_of_service(&service.id));
+        stack_summary(model, &tasks.filter(|task| format::is_active(task) && is_listed(task)).collect::<Vec<_>>())
+    };
+    let name_width = max_name_width(model);
+    let by_stack = ByStack { stack_of: Box::new(stack_of), summary: Box::new(summary), name_width };
+    build_table(model, is_listed, usize::MAX, time_lines).with_stacks(by_stack)
+}
+
+/// Says how many of a stack's tasks are running, and on how many workers.
+fn stack_summary(model: &Model, tasks: &[&Task]) -> Vec<Text> {
+    let running_count = tasks.iter().filter(|task| task_status(model, task).tone == Tone::Good).count();
+    let state = if running_count == tasks.len() {
+        good(symbol::GOOD) + plain(format!(" {} running", format::number(running_count)))
+    } else {
+        warning(format!("{} {} of {}", symbol::WARNING, format::number(running_count), format::number(tasks.len())))
+    };
+    let workers: BTreeSet<&String> = tasks.iter().map(|task| &task.node_id).filter(|id| !id.is_empty()).collect();
+    vec![state, dim(format::count(workers.len(), "worker")), Text::default()]
+}
+
 fn build_table<'a>(
     model: &'a Model,
     is_listed: impl Fn(&Task) -> bool + 'a,
-    name_width: u16,
-    time_line_width: Option<u16>,
+    name_width: usize,
+    time_lines: Option<TimeLines>,
 ) -> Table<'a> {
     let view = &model.cluster;
     let mut columns = Columns::<Task>::new()
         .with(Column::new("TASK"), move |task| {
-            plain(names::shortened(&format::with_hostnames(view, &task.name), name_width.into()))
+            plain(SafeText::from(format::with_hostnames(view, &task.name)).cut_middle(name_width))
         })
         .with(Column::new("STATE"), |task| task_status(model, task).text())
         .with(Column::new("WORKER").optional(1), |task| {
             plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) })
         })
         .with(Column::new("FILES").optional(2), |task| files_cell(model, task));
-    if let Some(width) = time_line_width {
+    if let Some(time_lines) = time_lines {
         columns = columns.with(Column::new(TIME_LINE).optional(2).time_line(), move |task| {
-            time_line(model, task, width).by_time(task.created_at_ms)
+            time_line(model, task, &time_lines).by_time(task.created_at_ms)
         });
     }
     let (columns, cells) = columns
@@ -106,13 +160,14 @@ fn task_rows(model: &Model, is_listed: impl Fn(&Task) -> bool) -> Vec<Row<'_>> {
         let hostname = model.cluster.hostname(&task.node_id);
         (is_stopped, Reverse(stopped_at_ms), Natural(service_name), task.slot, Natural(hostname), &task.id)
     });
-    tasks.into_iter().map(task_row).collect()
+    tasks.into_iter().map(|task| task_row(model, task)).collect()
 }
 
-fn task_row(task: &Task) -> Row<'_> {
+fn task_row<'a>(model: &Model, task: &'a Task) -> Row<'a> {
+    let is_unknown = format::is_active(task) && is_state_unknown(model, task);
     Row::new(&task.id, &task.name)
         .with_sort_time(task.state_since_ms)
-        .with_problem_flag(format::task_problem(task).is_some())
+        .with_problem_flag(format::task_problem(task).is_some() || is_unknown)
         .foldable(!format::is_active(task))
 }
 
@@ -124,24 +179,15 @@ pub fn recent_period(model: &Model) -> Range<i64> {
 }
 
 /// Returns the width to which task names are shortened, so that they do not push out other columns.
-fn max_name_width(table_width: u16) -> u16 {
-    (table_width / 4).max(NAME_MIN)
-}
-
-/// Returns the width that the other columns leave for the time line in a table of tasks.
-pub fn time_line_width(model: &Model, table_width: u16) -> u16 {
-    let longest_name = model.cluster.services.values().map(|service| format::service_name(service).len()).max();
-    // A task is named after its service and its replica number.
-    let name_width = to_u16(longest_name.unwrap_or(0) + ".99".len()).min(max_name_width(table_width));
-    table_width.saturating_sub(OTHER_COLUMNS_WIDTH + name_width).max(TIME_LINE_MIN)
+pub fn max_name_width(model: &Model) -> usize {
+    usize::from(model.size.width / 4).max(NAME_MIN)
 }
 
 /// Draws the lifetime of a task as a time line. Marks show when each of its files was delivered, and when this task or
 /// another instance of the same replica failed.
-fn time_line(model: &Model, task: &Task, width: u16) -> Text {
-    let period = recent_period(model);
+fn time_line(model: &Model, task: &Task, TimeLines { period, width }: &TimeLines) -> Text {
     let stopped_at_ms = (!format::is_active(task)).then_some(task.state_since_ms);
-    let mut track = Track::new(period.clone(), width.into());
+    let mut track = Track::new(period.clone(), usize::from(*width));
     if stopped_at_ms.is_none_or(|at_ms| at_ms >= period.start) {
         track.span(task.created_at_ms, stopped_at_ms, task_status(model, task).tone);
     }
@@ -304,8 +350,9 @@ pub fn rotation_state(rotation: &Rotation) -> Status {
         RotationPhase::RollingBack => Status::new(symbol::WARNING, Tone::Warning, "rolling back"),
         RotationPhase::Failed => Status::new(symbol::BAD, Tone::Bad, "failed"),
         _ if rotation.paused => Status::new(symbol::WARNING, Tone::Warning, "paused"),
-        RotationPhase::Verifying => Status::new(symbol::UNDER_WAY, Tone::Accent, "monitoring"),
-        RotationPhase::Rolling | RotationPhase::Unspecified => Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating"),
+        RotationPhase::Rolling | RotationPhase::Verifying | RotationPhase::Unspecified => {
+            Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating")
+        }
     }
 }
 

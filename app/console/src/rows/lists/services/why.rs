@@ -10,6 +10,7 @@ use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::GrantCell;
 use crate::rows::binding::{Action, Binding};
+use crate::rows::by_stack::ByStack;
 use crate::rows::lists::actions;
 use crate::rows::lists::services::swarm::is_sync_task;
 use crate::rows::lists::services::tasks;
@@ -111,8 +112,13 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 
 /// Builds all rows of the Why screen.
 pub fn chains(model: &Model) -> Vec<Chain<'_>> {
+    chains_of_pairs(model, |_| true)
+}
+
+fn chains_of_pairs(model: &Model, includes_pair: impl Fn(usize) -> bool) -> Vec<Chain<'_>> {
     let mut chains = Vec::new();
-    for (pair_index, why) in model.screen_cache.delivery_explanations.iter().enumerate() {
+    let explanations = model.screen_cache.delivery_explanations.iter().enumerate();
+    for (pair_index, why) in explanations.filter(|(index, _)| includes_pair(*index)) {
         if why.tasks.is_empty() {
             chains.push(service_chain(model, pair_index, why));
         }
@@ -208,6 +214,29 @@ pub fn table(model: &Model) -> Table<'_> {
         move |key| Some(chain_cells(&find_chain(model, key)?, has_several_secrets)),
     )
     .with_lines_between_cells()
+    .with_stacks(ByStack {
+        stack_of: Box::new(|key| stack_of_pair(model, RowKey::parse(key)?.pair_index)),
+        summary: Box::new(|stack| stack_summary(model, stack)),
+        name_width: tasks::max_name_width(model),
+    })
+}
+
+/// Returns the stack of a pair's service. The tasks of a single service need no heading.
+fn stack_of_pair(model: &Model, pair_index: usize) -> Option<&str> {
+    let ScreenId::Why { pairs, .. } = model.screen() else { return None };
+    let has_several_services = pairs.first()?.service_id != pairs.last()?.service_id;
+    format::stack_name(model.cluster.services.get(&pairs.get(pair_index)?.service_id)?).filter(|_| has_several_services)
+}
+
+fn stack_summary(model: &Model, stack: &str) -> Vec<Text> {
+    let chains = chains_of_pairs(model, |index| stack_of_pair(model, index) == Some(stack));
+    let total = format::number(chains.len());
+    let text = match chains.iter().filter(|chain| chain.problem().is_some()).count() {
+        0 => good(symbol::GOOD) + dim(format!(" {total} of {total} complete")),
+        count => bad(format!("{} {count} of {total} incomplete", symbol::BAD)),
+    };
+    // The second column may be dropped, and has nothing to say about a whole stack.
+    vec![Text::default(), text]
 }
 
 fn chain_row(chain: Chain<'_>) -> Row<'_> {

@@ -22,7 +22,7 @@ use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, Properties};
 use crate::rows::lists::secrets::readers::{self, Reader};
 use crate::rows::lists::secrets::search;
-use crate::rows::lists::services::{service, stacks};
+use crate::rows::lists::services::service;
 use crate::rows::{Columns, Description, Destination, Row, Selection, Table};
 use crate::widgets::{Column, Text, dim, plain};
 
@@ -92,7 +92,7 @@ pub fn services_table(model: &Model) -> Table<'_> {
 fn service_rows(model: &Model) -> Vec<Row<'_>> {
     let mut services: Vec<&Service> = model.cluster.services.values().collect();
     services.sort_by_cached_key(|service| {
-        (stacks::stack_name(service).map(Natural), Natural(format::service_name(service)))
+        (format::stack_name(service).map(Natural), Natural(format::service_name(service)))
     });
     services.into_iter().map(service::service_row).collect()
 }
@@ -135,7 +135,7 @@ pub fn is_default_view(model: &Model, secrets: &List) -> bool {
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let index = &mut screen_cache.grants;
     for service in model.cluster.services.values() {
-        for grant in service::grants_of(service) {
+        for grant in wardroom_view::grants::of_service(service) {
             let service_ids = index.services.entry(grant.secret_id.clone()).or_default();
             let is_first_grant = service_ids.is_empty();
             if is_first_grant && grant.secret_name.starts_with(CONFIG) {
@@ -333,7 +333,7 @@ fn secret_rows(model: &Model) -> Vec<Row<'_>> {
 
     let services = service_ids.iter().filter_map(|id| model.cluster.services.get(id));
     let mut secret_ids: BTreeSet<&String> =
-        services.flat_map(service::grants_of).map(|grant| &grant.secret_id).collect();
+        services.flat_map(wardroom_view::grants::of_service).map(|grant| &grant.secret_id).collect();
     let staged_pairs = model.staged.keys().filter(|pair| service_ids.contains(&pair.service_id));
     secret_ids.extend(staged_pairs.map(|pair| &pair.secret_id));
 

@@ -1,0 +1,135 @@
+//! Lays out the outline of a rotation: the new versioned name behind the same files, and the steps ahead.
+
+use std::collections::BTreeSet;
+
+use wardroom_view::format;
+use wardroom_view::plan_text::{Outline, StableFile};
+
+use crate::screens::parts::layout::rows_that_fit;
+use crate::screens::parts::text::horizontal_rule;
+use crate::theme::{Tone, symbol};
+use crate::widgets::text::{Dots, dots};
+use crate::widgets::{SafeText, Text, accent, bad, dim, heading, line, plain, strong, warning};
+
+const MAX_TASK_DOTS: usize = 4;
+const MAX_STEP_WIDTH: usize = 26;
+const GAP: usize = 2;
+
+/// One branch of the diagram: a file of a service, or all those of a stack.
+struct Branch {
+    name: Text,
+    path: String,
+    effect: String,
+}
+
+/// Draws the old and the new name, and a branch from the new name to each file, in about `height` lines.
+pub fn files(outline: &Outline, width: usize, height: usize) -> Vec<Text> {
+    let (old_name, new_name) =
+        (versioned(&outline.old_name, dim, warning), versioned(&outline.new_name, strong, accent));
+    let names_in_line = old_name.clone() + dim(format!(" {} ", symbol::ARROW)) + new_name.clone();
+    if outline.files.is_empty() {
+        return vec![names_in_line, dim("no service reads it yet")];
+    }
+    let branches = branches(&outline.files, height.saturating_sub(1), width);
+
+    let names_width = old_name.width().max(new_name.width()) + GAP + 2;
+    let wire = |name: Text, glyph: char, tone: fn(String) -> Text| {
+        let length = names_width - name.width() - 1;
+        name + tone(format!(" {}", glyph.to_string().repeat(length)))
+    };
+    let mut stems =
+        vec![wire(old_name.clone(), symbol::BROKEN_RULE, line), wire(new_name.clone(), symbol::RULE, accent)];
+    stems.resize(branches.len() + 1, plain("").padded(names_width));
+    let beside: Vec<Text> = stems.into_iter().zip(table(&branches, true, true)).map(|(stem, row)| stem + row).collect();
+    if beside.iter().all(|row| row.width() <= width) {
+        return beside;
+    }
+
+    // Long names go above the branches, and so does a path that all of them share.
+    let mut lines = if names_in_line.width() <= width { vec![names_in_line] } else { vec![old_name, new_name] };
+    let has_one_path = outline.files.iter().all(|file| file.path == outline.files[0].path);
+    if has_one_path {
+        lines.push(dim("in ") + plain(&outline.files[0].path));
+    }
+    let branches = self::branches(&outline.files, height.saturating_sub(lines.len()), width);
+    lines.extend(table(&branches, false, !has_one_path).into_iter().skip(1));
+    lines
+}
+
+/// Colours the suffix of a name such as `db_v2`.
+fn versioned(name: &str, base_tone: fn(String) -> Text, suffix_tone: fn(String) -> Text) -> Text {
+    let (base, suffix) = name.split_at(name.rfind("_v").map_or(name.len(), |index| index + 1));
+    base_tone(base.to_owned()) + suffix_tone(suffix.to_owned())
+}
+
+/// Returns a branch for each file or, if there are more than `max_count`, for each stack.
+fn branches(files: &[StableFile], max_count: usize, width: usize) -> Vec<Branch> {
+    let max_count = max_count.max(2);
+    let mut sorted: Vec<&StableFile> = files.iter().collect();
+    sorted.sort_by_key(|file| &file.stack);
+    let is_same_stack =
+        |a: &&StableFile, b: &&StableFile| files.len() > max_count && a.stack.is_some() && a.stack == b.stack;
+    let groups: Vec<&[&StableFile]> = sorted.chunk_by(is_same_stack).collect();
+
+    let (listed, others) = groups.split_at(rows_that_fit(groups.len(), max_count));
+    let others = others.concat();
+    let mut branches: Vec<Branch> = listed.iter().map(|group| branch(group, None, width)).collect();
+    if !others.is_empty() {
+        branches.push(branch(&others, Some("more"), width));
+    }
+    branches
+}
+
+fn branch(files: &[&StableFile], label: Option<&str>, width: usize) -> Branch {
+    let services: BTreeSet<(&str, usize)> = files.iter().map(|file| (&*file.service, file.running_tasks)).collect();
+    let count = format::number(services.len());
+    let name = match (label, &files[0].stack) {
+        (Some(label), _) => dim(format!("{count} {label}")),
+        (None, Some(stack)) if services.len() > 1 => strong(stack) + dim(format!(" {}{count}", symbol::TIMES)),
+        _ => strong(SafeText::new(&files[0].service).cut_middle(width / 2)),
+    };
+    let tasks = Dots { count: services.iter().map(|(_, tasks)| tasks).sum(), symbol: symbol::GOOD, tone: Tone::Good };
+    let common = |value: fn(&StableFile) -> &str, otherwise: &str| {
+        let is_common = files.iter().all(|file| value(file) == value(files[0]));
+        if is_common { value(files[0]) } else { otherwise }.to_owned()
+    };
+    let restarts = files.iter().any(|file| file.effect.starts_with("restart"));
+    Branch {
+        name: name + " ".into() + dots(&[tasks], MAX_TASK_DOTS),
+        path: common(|file| &file.path, "several files"),
+        effect: common(|file| &file.effect, if restarts { "some restart" } else { "it depends; see below" }),
+    }
+}
+
+/// The headings, and a row for each branch. With `has_junction`, the branches start at the two names on the left.
+fn table(branches: &[Branch], has_junction: bool, shows_paths: bool) -> Vec<Text> {
+    let name_width = branches.iter().map(|branch| branch.name.width()).fold("SERVICE".len(), usize::max) + GAP;
+    let path_width = branches.iter().map(|branch| branch.path.len()).fold("FILE".len(), usize::max) + GAP;
+    let row = |joint: Text, name: Text, path: Text, effect: Text| {
+        joint + name.padded(name_width) + if shows_paths { path.padded(path_width) } else { Text::default() } + effect
+    };
+    let [_, top_right, ..] = symbol::CORNERS;
+    let mut rows = vec![row(line(format!("{top_right}   ")), heading("SERVICE"), heading("FILE"), heading("THEN"))];
+    for (index, Branch { name, path, effect }) in branches.iter().enumerate() {
+        let joint = symbol::joint(true, index + 1 < branches.len(), has_junction && index == 0, true);
+        rows.push(row(accent(format!("{joint}{} ", symbol::TO)), name.clone(), plain(path), dim(effect)));
+    }
+    rows
+}
+
+/// Draws the steps on a line from left to right, and what happens if one fails.
+pub fn steps(outline: &Outline, width: usize) -> Vec<Text> {
+    let step_width = (width / 4).min(MAX_STEP_WIDTH);
+    let note = outline.fallback.as_ref().map(|text| dim(format!(" {text}"))).unwrap_or_default();
+    let title = strong("Steps ");
+    let rule = horizontal_rule(width.saturating_sub(title.width() + note.width()), Tone::Line);
+    let [mut track, mut titles, mut details] = [" "; 3].map(plain);
+    for (index, step) in outline.steps.iter().enumerate() {
+        let x = 1 + index * step_width;
+        let rule = horizontal_rule(x - track.width(), Tone::Line);
+        track = track + rule + if step.destroys { bad(symbol::WAITING) } else { accent(symbol::WAITING) };
+        titles = titles.padded(x) + strong(&step.title);
+        details = details.padded(x) + dim(format!("{} ", step.detail));
+    }
+    vec![title + rule + note, track, titles, details]
+}
