@@ -60,6 +60,8 @@ fn an_editor_has_the_terminal_until_it_ends() {
     let arguments = ["--host", &demo.host()];
     let mut terminal = Terminal::open(&binary(), &arguments, &[("VISUAL", EDITOR)], 24, 80);
     terminal.shows("3/3 managers");
+    terminal.keys("5");
+    terminal.shows("no services yet");
     terminal.keys(":service create --name web --update-monitor 0s -- sleep 1000\r");
     terminal.shows("New service web");
     terminal.press_until("y", "web: every task is running and has its files");
@@ -113,7 +115,7 @@ fn a_paste_that_the_terminal_does_not_mark_arrives_whole() {
     demo.feed(&["secret", "create", "key", "-"], b"old").ok();
     let mut terminal = console(&demo, 24, 80);
     terminal.keys(":secret rotate key\r");
-    terminal.shows("kept encrypted");
+    terminal.shows("keep it for a rollback");
     terminal.keys(&"yMIIEvQc\r".repeat(1_000));
     terminal.shows("(8.7 KiB in 1,000 lines, hidden)");
     assert_eq!(demo.line("secret ls --format {{.Version}}").ok().trim(), "v1");

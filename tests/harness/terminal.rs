@@ -121,7 +121,7 @@ impl Terminal {
     #[track_caller]
     pub fn type_name(&mut self, name: &str) {
         self.keys(name);
-        self.shows(&format!("to confirm  {name}"));
+        self.shows(&format!("to confirm  ▏{name}"));
     }
 
     /// Confirms a plan with its name, and waits for `text`. Presses enter again only after a refusal, because it would
@@ -140,7 +140,7 @@ impl Terminal {
             self.keys("\x7f");
             self.until("the refusal is gone", |screen| !is_refusal(screen));
             self.keys(&name[name.len() - 1..]);
-            self.shows(&format!("to confirm  {name}"));
+            self.shows(&format!("to confirm  ▏{name}"));
         }
         self.shows(text);
     }

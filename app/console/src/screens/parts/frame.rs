@@ -352,19 +352,22 @@ enum Priority {
     Low,
 }
 
-const MAIN_OPERATIONS: [OperationId; 5] = [
-    OperationId::CreateSecret,
-    OperationId::GrantSecret,
-    OperationId::RotateSecret,
-    OperationId::RevokeSecret,
-    OperationId::WithdrawSecret,
+/// The first two change grants on the Grants tab.
+const MAIN_ACTIONS: [Action; 7] = [
+    Action::Toggle,
+    Action::Plan,
+    Action::Change(OperationId::CreateSecret),
+    Action::Change(OperationId::GrantSecret),
+    Action::Change(OperationId::RotateSecret),
+    Action::Change(OperationId::RevokeSecret),
+    Action::Change(OperationId::WithdrawSecret),
 ];
 
 /// Decides how long a key stays in the key bar when not all keys fit.
 fn key_priority(binding: &Binding, terminal_width: u16) -> Priority {
     match binding.action {
         Action::Menu | Action::Help => Priority::Always,
-        Action::Change(id) if MAIN_OPERATIONS.contains(&id) => Priority::Main,
+        action if MAIN_ACTIONS.contains(&action) => Priority::Main,
         Action::NextTab | Action::Logs => Priority::High,
         // A key is obvious if users try it without being told.
         _ if binding.is_obvious && terminal_width < WIDE => Priority::Low,
@@ -383,7 +386,7 @@ fn key_labels(model: &Model, terminal_width: u16) -> Vec<KeyLabel> {
     }
     // The main keys come first. The key for the next tab goes to the end, followed only by those that are always shown.
     labels.sort_by_key(|label| {
-        let main_position = MAIN_OPERATIONS.iter().position(|id| label.action == Action::Change(*id));
+        let main_position = MAIN_ACTIONS.iter().position(|action| label.action == *action);
         (label.priority == Priority::Always, label.action == Action::NextTab, main_position.unwrap_or(usize::MAX))
     });
 

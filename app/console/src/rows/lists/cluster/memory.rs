@@ -307,7 +307,7 @@ fn table(model: &Model) -> Table<'_> {
         Some(group) => Some(group_cells(model, group)),
         None => Some(secret_cells(model, model.cluster.secrets.get(key)?)),
     })
-    .with_empty_hint("none yet", 'n', "to add")
+    .with_empty_hint("none", 'n', "to add")
 }
 
 fn group_cells(model: &Model, group: &SecretGroup) -> Vec<Cell> {
