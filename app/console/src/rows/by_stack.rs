@@ -1,5 +1,5 @@
-//! Lists services or tasks below their stacks. In a long list, a stack shows only its rows that have a problem until
-//! the user opens it.
+//! Lists services or tasks below their stacks. In a long list, the stacks that do not fit show only their rows that
+//! have a problem until the user opens them.
 
 use std::collections::BTreeMap;
 
@@ -7,12 +7,12 @@ use wardroom_view::format;
 use wardroom_view::order::Natural;
 
 use super::{Row, Table};
-use crate::model::{List, group_key, group_name};
+use crate::model::{List, Model, group_key, group_name};
 use crate::theme::symbol;
 use crate::widgets::{SafeText, Text, dim, line, strong};
 
-/// In a list with more rows than this, the stacks start closed.
-const OPEN_ROWS_MAX: usize = 12;
+/// In a list with at most this many rows, all stacks start open.
+const SHORT_LIST_ROWS: usize = 12;
 
 /// Says how a table is grouped by stack. The name of a row must be the first part of its first cell.
 pub struct ByStack<'a> {
@@ -21,12 +21,19 @@ pub struct ByStack<'a> {
     /// Builds the cells that follow a stack's name.
     pub summary: Box<dyn Fn(&str) -> Vec<Text> + 'a>,
     pub name_width: usize,
+    /// The lines that the list may fill with open stacks.
+    pub height: usize,
+}
+
+/// The height of a list that has its screen almost to itself.
+pub fn full_height(model: &Model) -> usize {
+    usize::from(model.size.height) * 3 / 5
 }
 
 /// Returns the keys of the rows, with a heading before those of each stack if the table is grouped. Rows without a
-/// stack come last. `list.open_folds` has the stacks that the user has opened, or in a short list closed.
+/// stack come last. `list.open_folds` has the stacks that the user has toggled.
 pub fn keys(table: &Table<'_>, rows: Vec<Row<'_>>, list: &List) -> Vec<String> {
-    let is_long = rows.len() > OPEN_ROWS_MAX;
+    let is_short = rows.len() <= SHORT_LIST_ROWS;
     let mut stacks: BTreeMap<&str, Vec<Row<'_>>> = BTreeMap::new();
     let mut others = Vec::new();
     for row in rows {
@@ -38,10 +45,14 @@ pub fn keys(table: &Table<'_>, rows: Vec<Row<'_>>, list: &List) -> Vec<String> {
     let mut stacks = Vec::from_iter(stacks);
     stacks.sort_by_key(|(name, _)| Natural(*name));
 
+    let height = table.by_stack.as_ref().map_or(0, |by_stack| by_stack.height);
+    let mut height_if_open = stacks.len();
     let mut keys = Vec::new();
     for (stack, mut rows) in stacks {
         let heading = group_key(stack);
-        let is_open = is_long == list.open_folds.contains(&heading);
+        height_if_open += rows.len();
+        let starts_open = is_short || height_if_open <= height;
+        let is_open = starts_open != list.open_folds.contains(&heading);
         rows.retain(|row| is_open || row.has_problem || list.selected.as_deref() == Some(&row.key));
         keys.push(heading);
         keys.extend(rows.into_iter().map(|row| row.key.into_owned()));

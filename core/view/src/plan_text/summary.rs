@@ -2,6 +2,7 @@
 //! user sees all of its effects at once.
 
 use wardroom_api::v1::CheckLevel;
+use wardroom_api::{MAY_FAIL, OUTAGE};
 
 use super::{PlanLine, Verb};
 use crate::format;
@@ -51,6 +52,32 @@ impl SummarizedSteps {
             ..steps[0].clone()
         });
     }
+}
+
+/// Replaces many warnings that differ only in their service with one line, whose `names` are those services.
+pub fn merge_warnings<'a>(checks: impl Iterator<Item = &'a PlanLine>) -> Vec<PlanLine> {
+    let mut groups: Vec<(&str, Vec<&PlanLine>)> = Vec::new();
+    for check in checks {
+        let rest = check.text.find(' ').map_or("", |end| &check.text[end..]);
+        let is_about_service = rest.starts_with(OUTAGE) || rest.starts_with(MAY_FAIL);
+        match groups.iter_mut().find(|(common, _)| is_about_service && *common == rest) {
+            Some((_, group)) => group.push(check),
+            None => groups.push((rest, vec![check])),
+        }
+    }
+    let mut lines = Vec::new();
+    for (rest, group) in groups {
+        if group.len() <= MAX_LINES_PER_VERB {
+            lines.extend(group.into_iter().cloned());
+            continue;
+        }
+        let mut names: Vec<String> = group.iter().map(|check| check.text.replace(rest, "")).collect();
+        names.sort_by(|a, b| natural_order(a, b));
+        let services = format::count(names.len(), "service");
+        let (subject, text) = (format!("The warning for {services}"), format!("each of {services}{rest}"));
+        lines.push(PlanLine { subject, text, names, ..group[0].clone() });
+    }
+    lines
 }
 
 /// Groups the steps by verb, and replaces each long group with one line. A step with a warning always keeps its line.
@@ -208,6 +235,17 @@ mod tests {
             (1..=9).map(|at| step(&format!("service shop_{at}"), &format!("{at} replaced, 1 at a time"))).collect();
         assert_eq!(summary_lines(&steps, false), ["9 services: 1 at a time"]);
         assert_eq!(summarize(&steps.iter().collect::<Vec<_>>(), false).details[8], step("shop_9", "9 replaced"));
+    }
+
+    #[test]
+    fn only_warnings_that_differ_in_nothing_but_their_service_are_merged() {
+        let mut texts = Vec::from(["d", "b", "c", "a"].map(|name| format!("{name}{OUTAGE}it restarts")));
+        texts.insert(1, format!("e{OUTAGE}it moves"));
+        let checks: Vec<_> = texts.iter().map(|text| step("", text)).collect();
+        let merged = merge_warnings(checks.iter());
+        let texts: Vec<_> = merged.iter().map(|line| line.text.as_str()).collect();
+        assert_eq!(texts, ["each of 4 services is down while it restarts", "e is down while it moves"]);
+        assert_eq!(merged[0].names, ["a", "b", "c", "d"]);
     }
 
     #[test]

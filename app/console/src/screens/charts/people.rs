@@ -2,7 +2,6 @@
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::AuditRecord;
-use wardroom_view::history::index;
 
 use crate::model::size::WIDEST;
 use crate::model::{ListId, Model};
@@ -41,15 +40,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let is_wide = model.size.width >= WIDEST;
     let details_width = if is_wide { preview_area.width * 9 / 20 } else { preview_area.width };
     let [left, right] = split_columns(preview_area, details_width);
-    let records_area = details::draw(canvas, left, &row_details);
-    tasks::draw_latest_records(canvas, records_area, model, "Latest by everyone", is_change_by_person);
+    details::draw(canvas, left, &row_details);
     if is_wide {
         draw_access_and_refusals(canvas, right, model);
     }
-}
-
-fn is_change_by_person(record: &AuditRecord) -> bool {
-    record.actor != "system" && !index::is_routine(record)
 }
 
 /// Draws the services and secrets that the selected person or team can access. Below them, it lists the latest API

@@ -13,13 +13,10 @@ use crate::rows::lists::services::grants::{is_default_view, secrets_of_row};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{COLUMN_GAP, MARGIN, content_width, draw_selected_cell};
 use crate::theme::{Tone, symbol};
-use crate::widgets::{SafeText, Text, dim, names, plain, styled, to_u16};
+use crate::widgets::{SafeText, Text, dim, plain, styled, to_u16};
 
 /// The minimum width of the column with the names of the secrets.
 const MIN_NAME_WIDTH: u16 = 12;
-/// The column of secret names is normally limited to a fifth of the screen's width. On a narrow screen, that limit is
-/// raised to this width, up to a quarter of the screen.
-const NARROW_SCREEN_NAME_WIDTH: u16 = 20;
 /// The total padding to the left and right of the column of secret names.
 const NAME_PADDING: u16 = 4;
 /// The width of the arrow before the name of a group, and of the indentation of the group's secrets.
@@ -210,8 +207,7 @@ fn name_column_width(area: Rect, model: &Model, secrets: &List) -> u16 {
     let nearby_keys = secrets.keys.iter().skip(first_nearby_row).take(2 * page_height);
     let widest_name = nearby_keys.map(|key| row_name(model, secrets, key, usize::MAX).width()).max().unwrap_or(0);
 
-    let max_width = (area.width / 5).max(NARROW_SCREEN_NAME_WIDTH).min(area.width / 4);
-    to_u16(widest_name).max(MIN_NAME_WIDTH).min(max_width)
+    to_u16(widest_name).max(MIN_NAME_WIDTH).min(area.width * 3 / 10)
 }
 
 /// Builds the matrix rows for these row keys. It visits only the services that have a grant, or a change marked by the
@@ -296,9 +292,9 @@ fn row_name(model: &Model, secrets: &List, key: &str, width: usize) -> Text {
         && let Some(prefix) = grant_index.prefixes.get(key)
         && let Some(short_name) = secret.name.strip_prefix(prefix)
     {
-        return plain("  ") + styled(names::shortened(short_name, width.saturating_sub(GROUP_INDENT)), tone);
+        return plain("  ") + styled(SafeText::new(short_name).cut_middle(width.saturating_sub(GROUP_INDENT)), tone);
     }
-    styled(names::shortened(&secret.name, width), tone)
+    styled(SafeText::new(&secret.name).cut_middle(width), tone)
 }
 
 fn fold_arrow(is_open: bool) -> Text {

@@ -79,11 +79,12 @@ pub fn lay_out(model: &Model, page: &OperationPage, width: usize, height: usize)
         details.extend([Text::default(), strong("In detail")]);
         details.extend(step_lines(detailed_steps, loss_heading(page), width));
     }
-    details.extend(names_behind_counts(outlined_steps.into_iter().chain(&steps.counting_lines), width));
+    let checks = summary::merge_warnings(overview.text.checks_besides_verdict());
+    details.extend(names_behind_counts(checks.iter().chain(outlined_steps).chain(&steps.counting_lines), width));
 
     let main_steps = steps.lines.iter().collect();
     let (verdict, mut parts) = if plan.plan.revoked.is_empty() {
-        let mut parts = change_parts(page, overview, main_steps, width, height);
+        let mut parts = change_parts(page, overview, &checks, main_steps, width, height);
         parts.insert(1, new_secret);
         let verdict = place_verdict(page, overview, &mut parts, width, height);
         (verdict, parts)
@@ -143,12 +144,12 @@ fn join_parts(parts: Vec<Part>, height: usize) -> Vec<Text> {
 fn change_parts(
     page: &OperationPage,
     overview: &Overview,
+    checks: &[PlanLine],
     steps: Vec<&PlanLine>,
     width: usize,
     height: usize,
 ) -> Vec<Part> {
-    let checks = overview.text.checks_besides_verdict();
-    let mut parts = vec![checks.flat_map(|check| check_lines(check, width)).collect()];
+    let mut parts = vec![checks.iter().flat_map(|check| check_lines(check, width)).collect()];
     if let Some(outline) = &overview.text.outline {
         parts.extend([step_lines(steps, loss_heading(page), width), outline::steps(outline, width)]);
         let gaps = parts.iter().filter(|part| !part.is_empty()).count();
@@ -231,6 +232,7 @@ fn revocation_parts(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, wid
 
 /// Lists what a revocation leaves behind, such as backups that contain the value, each with advice.
 fn what_will_remain_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> Part {
+    let warnings = summary::merge_warnings(warnings.iter().copied());
     let mut items: Vec<Text> = warnings.iter().flat_map(|check| check_lines(check, width)).collect();
     let widest_remainder = plan.remains.iter().map(|remainder| plain(&remainder.what).width()).max().unwrap_or(0);
     let indent = (usize::from(MARKER_WIDTH) + widest_remainder + STEP_COLUMN_GAP).min(width / 2);

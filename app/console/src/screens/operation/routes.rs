@@ -83,7 +83,8 @@ pub fn lines(routes: &[Route], width: usize) -> Vec<Text> {
     let hidden_count = unchanged_count - rows_that_fit(unchanged_count, MAX_UNCHANGED_LINES);
     let visible_routes = &routes[hidden_count..];
     let Some(columns) = Columns::fit(visible_routes, width) else {
-        return routes[unchanged_count..].iter().flat_map(describe_in_words).collect();
+        let by_file = routes[unchanged_count..].chunk_by(|a, b| a.secret == b.secret && file_label(a) == file_label(b));
+        return by_file.flat_map(describe_in_words).collect();
     };
 
     let mut lines = vec![
@@ -172,12 +173,16 @@ fn other_columns(route: &Route, columns: &Columns) -> Text {
     with_wire(service, columns.service, route) + file + workers + note
 }
 
-/// Two lines for an added or removed grant: the secret with its file, and the service that gets or loses it.
-fn describe_in_words(route: &Route) -> [Text; 2] {
+/// Describes added or removed grants of the same file: the secret, and below it the services that get or lose it.
+fn describe_in_words(routes: &[Route]) -> Vec<Text> {
+    let route = &routes[0];
     let file_name = file_label(route);
     let file_note = if file_name == route.secret { String::new() } else { format!(", as {file_name}") };
-    let direction = if route.change == RouteChange::Added { "to" } else { "from" };
-    let tone = wire_tone(route);
-    let branch = styled(format!("  {}", symbol::LAST_BRANCH), tone) + styled(format!("{direction} "), tone);
-    [secret_label(route) + dim(file_note), branch + strong(&route.service)]
+    let mut lines = vec![secret_label(route) + dim(file_note)];
+    for (index, route) in routes.iter().enumerate() {
+        let direction = if route.change == RouteChange::Added { "to" } else { "from" };
+        let branch = if index + 1 == routes.len() { symbol::LAST_BRANCH } else { symbol::BRANCH };
+        lines.push(styled(format!("  {branch}{direction} "), wire_tone(route)) + strong(&route.service));
+    }
+    lines
 }

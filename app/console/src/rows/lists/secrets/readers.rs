@@ -202,7 +202,12 @@ fn summary_table<'a>(model: &'a Model, secret: &'a Secret, readers: &[Reader<'a>
         },
         move |readers| summary_cells(model, secret, readers, shows_files),
     )
-    .with_stacks(ByStack { stack_of: Box::new(stack_of), summary: Box::new(summary), name_width })
+    .with_stacks(ByStack {
+        stack_of: Box::new(stack_of),
+        summary: Box::new(summary),
+        name_width,
+        height: usize::from(model.size.height) / 3,
+    })
 }
 
 /// Builds the row that sums up the tasks (`readers`) of one service that get the secret under the same file name.

@@ -11,7 +11,7 @@ use wardroom_view::{format, history, members, rotations, secrets, time};
 
 use crate::model::activity::{Event, HOUR_MS};
 use crate::model::{Model, ScreenId};
-use crate::rows::by_stack::ByStack;
+use crate::rows::by_stack::{self, ByStack};
 use crate::rows::details::{Details, Properties};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::files;
@@ -76,9 +76,15 @@ impl TimeLines {
     }
 }
 
-/// Builds the table of the tasks for which `is_listed` is true, if they belong to one service or one stack.
+/// Builds the table of the tasks for which `is_listed` is true, if they belong to one service or one stack. Their
+/// names lack the stack, which the caller's title has.
 pub fn table<'a>(model: &'a Model, is_listed: impl Fn(&Task) -> bool + 'a, time_lines: Option<TimeLines>) -> Table<'a> {
-    build_table(model, is_listed, max_name_width(model), time_lines)
+    let short_name = |task: &Task| {
+        let stack = model.cluster.services.get(&task.service_id).and_then(format::stack_name);
+        let name = format::with_hostnames(&model.cluster, format::strip_stack_prefix(stack, &task.name));
+        plain(SafeText::from(name).cut_middle(max_name_width(model)))
+    };
+    build_table(model, is_listed, short_name, time_lines)
 }
 
 /// Like [`table`], for tasks of any service, which are listed below their stacks.
@@ -99,8 +105,14 @@ pub fn table_by_stack<'a>(
         stack_summary(model, &tasks.filter(|task| format::is_active(task) && is_listed(task)).collect::<Vec<_>>())
     };
     let name_width = max_name_width(model);
-    let by_stack = ByStack { stack_of: Box::new(stack_of), summary: Box::new(summary), name_width };
-    build_table(model, is_listed, usize::MAX, time_lines).with_stacks(by_stack)
+    let by_stack = ByStack {
+        stack_of: Box::new(stack_of),
+        summary: Box::new(summary),
+        name_width,
+        height: by_stack::full_height(model),
+    };
+    let name = |task: &Task| plain(format::with_hostnames(view, &task.name));
+    build_table(model, is_listed, name, time_lines).with_stacks(by_stack)
 }
 
 /// Says how many of a stack's tasks are running, and on how many workers.
@@ -118,14 +130,12 @@ fn stack_summary(model: &Model, tasks: &[&Task]) -> Vec<Text> {
 fn build_table<'a>(
     model: &'a Model,
     is_listed: impl Fn(&Task) -> bool + 'a,
-    name_width: usize,
+    name: impl Fn(&Task) -> Text + 'a,
     time_lines: Option<TimeLines>,
 ) -> Table<'a> {
     let view = &model.cluster;
     let mut columns = Columns::<Task>::new()
-        .with(Column::new("TASK"), move |task| {
-            plain(SafeText::from(format::with_hostnames(view, &task.name)).cut_middle(name_width))
-        })
+        .with(Column::new("TASK"), name)
         .with(Column::new("STATE"), |task| task_status(model, task).text())
         .with(Column::new("WORKER").optional(1), |task| {
             plain(if task.node_id.is_empty() { "-" } else { view.hostname(&task.node_id) })

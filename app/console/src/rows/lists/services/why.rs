@@ -10,7 +10,7 @@ use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::GrantCell;
 use crate::rows::binding::{Action, Binding};
-use crate::rows::by_stack::ByStack;
+use crate::rows::by_stack::{self, ByStack};
 use crate::rows::lists::actions;
 use crate::rows::lists::services::swarm::is_sync_task;
 use crate::rows::lists::services::tasks;
@@ -218,6 +218,7 @@ pub fn table(model: &Model) -> Table<'_> {
         stack_of: Box::new(|key| stack_of_pair(model, RowKey::parse(key)?.pair_index)),
         summary: Box::new(|stack| stack_summary(model, stack)),
         name_width: tasks::max_name_width(model),
+        height: by_stack::full_height(model),
     })
 }
 
