@@ -64,7 +64,7 @@ fn an_editor_has_the_terminal_until_it_ends() {
     terminal.shows("no services yet");
     terminal.keys(":service create --name web --update-monitor 0s -- sleep 1000\r");
     terminal.shows("New service web");
-    terminal.press_until("y", "web: every task is running and has its files");
+    terminal.press_until("y", "web: every task is running");
     terminal.keys("e");
     terminal.shows("how many?");
     assert!(!terminal.alternate_screen());

@@ -310,7 +310,7 @@ fn a_foreign_value_under_a_synced_name_is_a_failure_and_reopens_the_leak() {
     signal(Signal::CONT);
     site.await_output("status", "web has an unknown value");
     let exposure = site.line("secret exposure password@1").out;
-    assert!(!exposure.contains("(closed)") && !exposure.contains("each reader has ended"), "{exposure}");
+    assert!(!exposure.contains("(closed)") && !exposure.contains("no reader of the value"), "{exposure}");
 
     site.docker("service rollback --detach web");
     site.await_held(&["two"]);

@@ -11,6 +11,7 @@ use std::fs;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
+use harness::page;
 use harness::process::Demo;
 use harness::svg::{self, Frame};
 use harness::terminal::Terminal;
@@ -99,6 +100,7 @@ fn the_pictures_in_the_readme_match_the_console() {
         let is_last = |rotation: &&serde_json::Value| rotation["secret"] == "jwt_key" && rotation["to"] == 3;
         (rotations.as_array()?.iter().find(is_last)?["phase"] == "done").then_some(())
     });
+    check_picture_in_manual(&demo);
     let mut recording = Recording { terminal: open_console(&demo, 37, 116), frames: Vec::new() };
     recording.terminal.shows("3 of 3 managers");
     // After a key, the selection of a demo stays where it is.
@@ -132,6 +134,16 @@ fn the_pictures_in_the_readme_match_the_console() {
 
     demo.run(&["demo", "fault", "start", &failed_leader]).ok();
     check_stills(&demo);
+}
+
+/// The manual is read in a terminal too, so its picture is text, and is copied from the screen by hand.
+fn check_picture_in_manual(demo: &Demo) {
+    let page = page::markdown("console");
+    let picture = page.split("```").nth(1).unwrap().strip_prefix("text\n").unwrap();
+    let mut terminal = open_console(demo, 24, 80);
+    terminal.shows("jwt_key is in 5 files");
+    terminal.keys("r");
+    terminal.until(picture, |screen| picture.lines().all(|line| screen.contains(line)));
 }
 
 /// README shows these pictures at half its width, so the console is as narrow as it can be.

@@ -24,7 +24,7 @@ fn rotate(console: &mut Terminal) {
 
     page_says("Press `r` on the map");
     console.keys("r");
-    shows(console, &["Rotate session_key to v3", "(●) random", "v2 destroyed", "y rotate it"]);
+    shows(console, &["Rotate session_key to v3", "● random", "session_key_v2 ╌", "Erase v2", "y rotate it"]);
 
     page_says("Press `y` to confirm");
     confirm(console, "y");
@@ -68,7 +68,7 @@ pub fn both_tasks_have_read(console: &Terminal) {
 }
 
 /// Presses the key only once, because a second press would act on the screen that follows the plan.
-fn confirm(console: &mut Terminal, key: &str) {
+pub fn confirm(console: &mut Terminal, key: &str) {
     console.is_quiet_for(READING_TIME);
     console.keys(key);
 }

@@ -1,6 +1,9 @@
 //! Creates, grants, rotates and revokes a secret in the console, with keys only, at 80x24.
 
+use std::collections::BTreeSet;
+
 use harness::canary::Canary;
+use harness::first_page::{confirm, shows};
 use harness::process::Demo;
 use harness::terminal::Terminal;
 use harness::until::until;
@@ -27,11 +30,11 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.shows("New secret");
     terminal.keys("pin\t");
     terminal.keys(RIGHT);
-    terminal.shows("typed or pasted, never shown");
+    terminal.shows("type or paste; never shown");
     terminal.keys("\t");
     terminal.keys(TYPED);
     terminal.shows(&format!("{} bytes, hidden", TYPED.len()));
-    terminal.keys("\t\t\t");
+    confirm(&mut terminal, "\r");
     terminal.press_until("y", "secret pin is encrypted and stored");
     terminal.shows("1 of 1");
 
@@ -45,7 +48,9 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.keys("sleep 1000\t\u{7f}");
     terminal.shows("-- sleep 1000");
     terminal.keys("4\t");
-    terminal.press_until(RIGHT, "--secret pin");
+    terminal.shows("[ ] pin");
+    terminal.keys(" ");
+    terminal.shows("--secret pin");
     terminal.press_until("y", "shop: every task is running and has its files");
     let paths = until("four tasks run", || Some(demo.files("shop", "pin")).filter(|files| files.len() == 4));
     for path in &paths {
@@ -63,7 +68,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.shows("--generate 32");
     terminal.keys("\t\t ");
     terminal.shows("--erase-old");
-    terminal.press_until("y", "Rotation to v2");
+    terminal.press_until("y", "Store");
     terminal.shows("; v1 is erased");
     // Without root, this test's reads may count as reads by the programs. The tasks are then replaced, and their paths
     // change.
@@ -92,4 +97,45 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     // The typed value was never shown on the screen, and the terminal is restored (I3, I12).
     assert_eq!(Canary::new(TYPED.as_bytes()).found_in(&terminal.bytes()), None);
     assert!(!terminal.alternate_screen());
+}
+
+#[test]
+fn the_first_steps_of_a_new_cluster_need_only_the_keys_that_the_map_shows() {
+    if !harness::skip::tasks_or_skip("the_first_steps_of_a_new_cluster_need_only_the_keys_that_the_map_shows") {
+        return;
+    }
+    let home = tempfile::Builder::new().prefix("wr-").tempdir().unwrap();
+    let environment = ["HOME", "XDG_STATE_HOME", "XDG_RUNTIME_DIR"].map(|name| (name, home.path().to_str().unwrap()));
+    let mut terminal = Terminal::open(&binary(), &[], &environment, 24, 80);
+
+    shows(&terminal, &["2/2 workers", "› Create a secret n"]);
+    terminal.keys("n");
+    terminal.shows("New secret");
+    terminal.keys("pin");
+    terminal.shows("secret create pin");
+    confirm(&mut terminal, "\r");
+    shows(&terminal, &["no problem found", "y create it"]);
+    confirm(&mut terminal, "y");
+
+    shows(&terminal, &["› Give it to a service a"]);
+    terminal.keys("a");
+    shows(&terminal, &["No service yet", "CREATES", "y start it"]);
+    confirm(&mut terminal, "y");
+
+    shows(&terminal, &["› Rotate it r", "pin is in 2 files", "every task is running"]);
+    terminal.keys("r");
+    shows(&terminal, &["pin_v2", "/run/secrets/pin", "Erase v1", "y rotate it"]);
+    confirm(&mut terminal, "y");
+
+    shows(&terminal, &["› Revoke it x"]);
+    terminal.keys("l");
+    terminal.until("the service has read two values", |screen| {
+        let words = screen.lines().filter_map(|line| line.split_once("fingerprint ")?.1.split(' ').next());
+        words.collect::<BTreeSet<_>>().len() == 2
+    });
+    terminal.keys("1");
+    terminal.shows("First steps");
+    terminal.keys("x");
+    terminal.shows("cannot be undone");
+    terminal.confirm_with_name("pin", "pin: revoked and destroyed");
 }

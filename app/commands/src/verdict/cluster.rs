@@ -5,7 +5,7 @@ use wardroom_api::v1::{Availability, RestartCondition, Role, ServiceSpec, Update
 use wardroom_report::{Exit, Report};
 use wardroom_view::members::{self, RaftStatus};
 use wardroom_view::service_status::{self, ServiceStatus};
-use wardroom_view::{Capabilities, format, key_changes, keys, secrets, time};
+use wardroom_view::{Capabilities, format, grants, key_changes, keys, secrets, time};
 
 use super::keys::{KeyProgress, incomplete_error, key_progress};
 use super::{NO_STALL_TIMEOUT, NODE_STEP_TIMEOUT, State, Verdict, VerdictInputs};
@@ -37,7 +37,8 @@ pub(super) fn service(inputs: &VerdictInputs<'_>, id: &str, earlier_update: Opti
             } else {
                 "converged".to_owned()
             };
-            ("every task is running and has its files", verification)
+            let has_files = !grants::of_service(service).is_empty();
+            (if has_files { "every task is running and has its files" } else { "every task is running" }, verification)
         }
         ServiceStatus::Delivered => ("the files are delivered", "converged: delivered, but not watched".to_owned()),
         ServiceStatus::Stopped => {

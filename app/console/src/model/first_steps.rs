@@ -1,7 +1,7 @@
 //! Tracks the first steps on a cluster that was empty when the console opened.
 
 use wardroom_api::v1::VersionState;
-use wardroom_view::{Backend, Capabilities, grants};
+use wardroom_view::{Backend, Capabilities, grants, rotations};
 
 use super::{Link, Model};
 
@@ -33,7 +33,8 @@ impl Model {
             return None;
         }
         let mut versions = view.secrets.values().flat_map(|secret| &secret.versions);
-        let is_rotated = versions.clone().any(|version| version.number > 1);
+        let is_rotated =
+            versions.clone().any(|version| version.number > 1) && !view.rotations.values().any(rotations::is_running);
         let is_revoked = versions.any(|version| version.state() == VersionState::Revoked);
         // Revoking a secret removes its grants.
         let is_granted = view.services.values().any(|service| is_revoked || !grants::of_service(service).is_empty());

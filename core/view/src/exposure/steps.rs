@@ -334,7 +334,7 @@ fn step_without_known_readers(view: &ClusterView, secret: &Secret, leak: &Exposu
     if leak.write_offs > 0 {
         return Step::done(goal, "by an admin's word: readers that were written off may still run".to_owned());
     }
-    Step::done(goal, "each reader has ended, or has read a newer file".to_owned())
+    Step::done(goal, "no reader of the value is left".to_owned())
 }
 
 /// Checks that the managers, or Docker on a Docker Swarm, no longer store the leaked value in any version.

@@ -165,13 +165,17 @@ pub fn condense(plan: &mut Plan, edits: &[GrantEdit], view: &ClusterView) -> Vec
     lines
 }
 
+fn are_about_one_secret(edits: &[&GrantEdit]) -> bool {
+    edits.windows(2).all(|pair| pair[0].grant.secret_name == pair[1].grant.secret_name)
+}
+
 /// Builds a plan line such as `web   3 tasks get the file` for the services that `edits` change.
 ///
 /// `task_verb` is `get` or `lose`. `note`, such as `, without a restart`, is appended if we know that tasks are
 /// running.
 fn services_line(verb: Verb, edits: &[&GrantEdit], task_verb: &str, note: &str, view: &ClusterView) -> PlanLine {
     let names: BTreeSet<&str> = edits.iter().map(|edit| edit.service.as_str()).collect();
-    let files = if edits.len() == 1 { "the file" } else { "these files" };
+    let files = if are_about_one_secret(edits) { "the file" } else { "these files" };
     let existing_services: Vec<&Service> = names.iter().filter_map(|name| view.service_named(name)).collect();
 
     let includes_new_service = existing_services.len() < names.len();
@@ -203,7 +207,7 @@ fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
         }
     }
 
-    let pronoun = if added.len() == 1 { "it" } else { "one of them" };
+    let pronoun = if are_about_one_secret(added) { "it" } else { "one of them" };
     let mut lines = Vec::new();
     if !new_workers.is_empty() {
         let text = format!("{} not have {pronoun} now", if new_workers.len() == 1 { "does" } else { "do" });

@@ -63,7 +63,7 @@ impl ValueFields {
 
         let length = form.add(
             number("Characters", length)
-                .hint("never shown; changes no password elsewhere")
+                .hint("never shown; not set in any database or API")
                 .only_with(&origin, &ValueOrigin::Random),
         );
         let typed = form.add(hidden("Value").only_with(&origin, &ValueOrigin::Typed));
