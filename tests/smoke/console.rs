@@ -32,9 +32,10 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.keys(RIGHT);
     terminal.shows("type or paste; never shown");
     terminal.keys("\t");
-    terminal.keys(TYPED);
+    terminal.keys(&format!("\u{1b}[200~{TYPED}\u{1b}[201~"));
     terminal.shows(&format!("{} bytes, hidden", TYPED.len()));
     confirm(&mut terminal, "\r");
+    terminal.shows("y create it");
     terminal.press_until("y", "secret pin is encrypted and stored");
     terminal.shows("1 of 1");
 
@@ -68,8 +69,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.shows("--generate 32");
     terminal.keys("\t\t ");
     terminal.shows("--erase-old");
-    terminal.press_until("y", "Store");
-    terminal.shows("; v1 is erased");
+    terminal.press_until("y", "; v1 is erased");
     // Without root, this test's reads may count as reads by the programs. The tasks are then replaced, and their paths
     // change.
     let paths = until("four tasks have 32 generated characters", || {

@@ -254,7 +254,7 @@ fn effect_on_tasks(
     let task_names = if can_replace_tasks { tasks_that_may_restart(view, active_tasks, grants) } else { Vec::new() };
     let restart_note = describe_possible_restarts(&task_names, update_settings.monitor_ms);
     let may_restart = !task_names.is_empty();
-    let summary = if may_restart { "re-read or restart" } else { "no restart" };
+    let summary = if may_restart { "restart if unread" } else { "no restart" };
     Effect { may_restart, ..Effect::simple("get", format!("{files}{restart_note}"), summary) }
 }
 

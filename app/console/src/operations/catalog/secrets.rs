@@ -61,11 +61,8 @@ impl ValueFields {
         }
         let origin = form.add(choice(SOURCE_LABEL, options).choose(&default));
 
-        let length = form.add(
-            number("Characters", length)
-                .hint("never shown; not set in any database or API")
-                .only_with(&origin, &ValueOrigin::Random),
-        );
+        let length =
+            form.add(number("Characters", length).hint("never shown").only_with(&origin, &ValueOrigin::Random));
         let typed = form.add(hidden("Value").only_with(&origin, &ValueOrigin::Typed));
         let path = form.add(path("File", "").required().only_with(&origin, &ValueOrigin::File));
         let trims_newline =

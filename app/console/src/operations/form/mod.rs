@@ -20,7 +20,7 @@ pub enum FormError {
     OpenQuote { label: &'static str },
     #[error("fill in {label}")]
     Missing { label: &'static str },
-    #[error("{label}: press enter to choose the highlighted one")]
+    #[error("{label}: choose some with space, or the highlighted one with enter")]
     NotChosen { label: &'static str },
     #[error("{label}: {cause}")]
     Invalid { label: &'static str, cause: String },

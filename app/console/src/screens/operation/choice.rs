@@ -10,9 +10,6 @@ use crate::screens::parts::layout::{COLUMN_GAP, line_at};
 use crate::theme::symbol;
 use crate::widgets::{SafeText, Text, dim, heading, key, plain, to_u16, warning};
 
-/// The number of rows that are kept in view below the highlighted one.
-const LOOKAHEAD: usize = 2;
-
 /// Returns the number of lines used.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, field: &Field, options: &Options, is_focused: bool) -> u16 {
     if options.is_list() && is_focused {
@@ -108,11 +105,11 @@ enum Row<'a> {
     More(usize),
 }
 
-/// Returns at most `height` rows, scrolled no further than the highlighted item requires.
+/// Returns at most `height` rows, scrolled no further than the highlighted item and the next one require.
 fn visible_rows(options: &Options, height: usize) -> Vec<Row<'_>> {
     let matches = &options.matches;
     let position = matches.binary_search(&options.cursor).unwrap_or(0);
-    let last_needed = matches.get(position + LOOKAHEAD.min(height / 3)).or(matches.last());
+    let last_needed = matches.get(position + usize::from(height > 2)).or(matches.last());
     let mut rows = Vec::new();
     for first in position.saturating_sub(height)..=position {
         rows.clear();

@@ -23,7 +23,7 @@ const MIN_TEXT_WIDTH: u16 = 14;
 /// The width that a field needs in addition to its content: both edges and the cursor.
 const FIELD_PADDING: u16 = 3;
 /// An open list leaves this many lines for the plan.
-const PLAN_HEIGHT_WHILE_CHOOSING: u16 = 7;
+const PLAN_HEIGHT_WHILE_CHOOSING: u16 = 8;
 
 /// Draws the form, which shares the lines above `plan_bottom` with the plan. Returns the first line below the form.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, page: &OperationPage) -> u16 {

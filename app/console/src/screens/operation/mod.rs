@@ -173,7 +173,7 @@ fn height_before_scrolling(summary_len: usize, max_height: usize) -> usize {
 }
 
 /// Returns the shell commands that are equivalent to the operation on this page, wrapped to `width`. `advice` adds the
-/// options that select the cluster, such as `--context prod`. If there are more than `max_commands`, a last line says
+/// options that select the cluster, such as `--context prod`. If there are more than `max_commands`, a note says
 /// how many are omitted.
 fn command_lines(page: &OperationPage, advice: &Advice, width: usize, max_commands: usize) -> Vec<Text> {
     if !page.has_command_line() {
@@ -189,7 +189,9 @@ fn command_lines(page: &OperationPage, advice: &Advice, width: usize, max_comman
         ));
     }
     if hidden_count > 0 {
-        lines.push(dim(format!("  and {hidden_count} more")));
+        let note = dim(format!("  and {hidden_count} more"));
+        let last_line = lines.pop_if(|line| line.width() + note.width() <= width);
+        lines.push(last_line.unwrap_or_default() + note);
     }
     lines
 }
