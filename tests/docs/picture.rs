@@ -136,11 +136,11 @@ fn the_pictures_in_the_readme_match_the_console() {
     check_stills(&demo);
 }
 
-/// The manual is read in a terminal too, so its picture is text, and is copied from the screen by hand.
+/// The manual is read in a terminal too, so its picture is ASCII, and is copied from the screen by hand.
 fn check_picture_in_manual(demo: &Demo) {
     let page = page::markdown("console");
     let picture = page.split("```").nth(1).unwrap().strip_prefix("text\n").unwrap();
-    let mut terminal = open_console(demo, 24, 80);
+    let mut terminal = Terminal::open(&binary(), &["--ascii"], &[("WARDROOM_HOST", demo.host().as_str())], 24, 80);
     terminal.shows("jwt_key is in 5 files");
     terminal.keys("r");
     terminal.until(picture, |screen| picture.lines().all(|line| screen.contains(line)));

@@ -3,8 +3,9 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::v1::{Executor, Node, OnChange, Rotation, RotationPhase, RotationProgress, ServiceSpec, TaskState};
-use wardroom_api::{ClusterView, RotationMessage};
+use wardroom_api::{ClusterView, RotationMessage, service_of};
 
+use crate::evidence::{self, Evidence};
 use crate::{Capabilities, format, members};
 
 /// Whether the rotation has not finished yet. A paused rotation counts as running.
@@ -49,6 +50,28 @@ pub fn blocking_node<'a>(view: &'a ClusterView, rotation: &Rotation) -> Option<&
         .filter(|file| file.erasure_pending && file.version == rotation.to)
         .filter_map(|file| view.nodes.get(&file.node_id))
         .find(|node| members::is_down(node))
+}
+
+/// Counts the tasks that a finished rotation did not wait for, and that may still have an earlier version because their
+/// workers are unreachable. Counts those of all its services if `only_service` is `None`.
+pub fn unreached_tasks(view: &ClusterView, rotation: &Rotation, only_service: Option<&str>) -> usize {
+    if rotation.phase() != RotationPhase::Done {
+        return 0;
+    }
+    let services = rotation.services.iter().filter(|service| only_service.is_none_or(|id| id == service.service_id));
+    let names: BTreeSet<&str> = services.map(|service| service.service_name.as_str()).collect();
+    let (mut unreached, mut reached) = (BTreeSet::new(), BTreeSet::new());
+    for file in view.file_records_of_secret(&rotation.secret_id) {
+        if Evidence::of_file(view, file) != Evidence::Unknown || !names.contains(service_of(&file.task_name)) {
+            continue;
+        }
+        if file.version >= rotation.to && evidence::was_held(file) {
+            reached.insert(&file.task_id);
+        } else if file.version < rotation.to {
+            unreached.insert(&file.task_id);
+        }
+    }
+    unreached.difference(&reached).count()
 }
 
 /// The steps of a rotation, which plans, the map and the command line all call by these names.

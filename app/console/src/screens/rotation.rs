@@ -28,7 +28,7 @@ use crate::rows::lists::services::service;
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{
-    Column, Text, accent, bad, bar, below, dim, good, heading, key, plain, strong, styled, table, to_u16, wrap,
+    Column, Text, accent, bad, bar, below, dim, good, heading, key, plain, strong, styled, table, to_u16, warning, wrap,
 };
 
 pub const PROGRESS_BAR_HEIGHT: u16 = 1;
@@ -186,8 +186,9 @@ fn count_tasks(model: &Model, rotation: &Rotation, only_service: Option<&str>) -
 
     // A finished rotation keeps its final numbers, no matter what has happened to the tasks since.
     if matches!(rotation.phase(), RotationPhase::Done | RotationPhase::RolledBack) {
-        let total = services.map(|service| service.tasks as usize).sum();
-        return TaskCount { updated: total, total };
+        let updated = services.map(|service| service.tasks as usize).sum();
+        let total = updated + rotations::unreached_tasks(&model.cluster, rotation, only_service);
+        return TaskCount { updated, total };
     }
 
     if is_rolling_forward(rotation) {
@@ -213,7 +214,7 @@ pub fn progress_bar(model: &Model, rotation: &Rotation, width: u16) -> Text {
     /// The part of the width that stays empty: both margins, and one more column after the caption.
     const FREE_COLUMNS: u16 = 2 * MARGIN + 1;
 
-    let status = lists::services::tasks::rotation_state(rotation);
+    let status = lists::services::tasks::rotation_state(&model.cluster, rotation);
     let Status { tone, label: phase_label, .. } = status;
     let TaskCount { updated, total } = count_tasks(model, rotation, None);
     if total == 0 {
@@ -250,6 +251,8 @@ pub fn service_state(model: &Model, rotation: &Rotation, service: &RotationProgr
         bad(symbol::BAD) + plain(format!(" {updated} of {total} have v{to}"))
     } else if updated == total && is_rollback {
         good(symbol::GOOD) + plain(format!(" back on v{to}"))
+    } else if rotation.phase() == RotationPhase::Done && updated < total {
+        warning(symbol::UNKNOWN) + plain(format!(" {} unreachable", format::count(total - updated, "task")))
     } else if rotation.phase() == RotationPhase::Done {
         good(symbol::GOOD) + plain(format!(" every task got v{to}"))
     } else if updated == total && has_passed_monitor_time {

@@ -14,7 +14,7 @@ use super::parts::layout::{
 };
 use super::parts::list;
 use super::parts::page::draw_page_title;
-use crate::model::{ListId, Model, ScreenId};
+use crate::model::{ListId, Model, ScreenId, group_name};
 use crate::rows::details::Details;
 use crate::rows::lists::services::why::{Chain, chains};
 use crate::theme::{Tone, symbol};
@@ -48,8 +48,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     list::draw(canvas, list_area, model, ListId::Why, "From the grant to the program", chains_summary(&chains));
 
     // Explain the selected row first, and then as many other rows with a problem as fit.
-    let selected_key = list.selected.as_ref();
-    let selected_chain = chains.iter().find(|chain| Some(&chain.key) == selected_key);
+    // A stack's heading stands for its first row.
+    let stack = list.selected.as_deref().and_then(group_name);
+    let selected_chain = chains.iter().find(|chain| {
+        Some(&chain.key) == list.selected.as_ref() || format::strip_stack_prefix(stack, chain.service) != chain.service
+    });
+    let selected_key = selected_chain.map(|chain| &chain.key);
     let other_chains = chains.iter().filter(|chain| chain.problem().is_some() && Some(&chain.key) != selected_key);
     for chain in selected_chain.into_iter().chain(other_chains) {
         if free_area.height < MIN_EXPLANATION_HEIGHT {

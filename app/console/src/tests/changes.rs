@@ -490,7 +490,7 @@ fn a_rotation_that_is_started_on_the_map_stays_there() {
 #[test]
 fn access_never_replaces_a_grant_that_the_page_has_not_shown() {
     let mut play = on(ScreenId::Secrets);
-    play.act("access").shows("Services: press enter to choose");
+    play.act("access").shows("Services: choose some with space");
     play.keys("<up><up> <down> <down> <down> <enter>").confirm();
     let lines =
         ["api", "batch", "edge", "worker"].map(|name| format!("service update --secret-add db_password {name}"));

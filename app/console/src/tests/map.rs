@@ -2,7 +2,8 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    Change, Changes, FileRecord, FileRecordState, Node, NodeState, Object, Role, Task, TaskState, change, watch_message,
+    Change, Changes, FileRecord, FileRecordState, Node, NodeState, Object, Role, Rotation, RotationPhase,
+    RotationProgress, Task, TaskState, change, watch_message,
 };
 
 use super::fixture::cluster;
@@ -150,6 +151,29 @@ fn an_unreachable_worker_is_shown_with_the_version_that_it_has_confirmed() {
     play.hides("v77");
     play.hides("exited");
     play.shows("api.4 may still use 2 secrets; 2 files cannot be revoked");
+}
+
+#[test]
+fn a_rotation_that_has_left_out_an_unreachable_task_is_not_shown_as_done() {
+    let mut play = showing((120, 40), with_workers(4));
+    let file = file_record(&play, "api.4", "session_seed");
+    let service_id = play.model.cluster.tasks["t-api.4"].service_id.clone();
+    let api = RotationProgress { service_id, service_name: "api".into(), tasks: 3, verified: 3, settled: 3 };
+    let rotation = |to| Rotation {
+        id: "r".into(),
+        secret_id: file.secret_id.clone(),
+        secret_name: "session_seed".into(),
+        to,
+        phase: RotationPhase::Done.into(),
+        services: vec![api.clone()],
+        ..Rotation::default()
+    };
+    put(&mut play, rotation(file.version + 1));
+    play.keys("8").shows("? unconfirmed");
+    play.shows("3 of 4 tasks");
+    put(&mut play, rotation(file.version));
+    play.shows("3 of 3 tasks");
+    play.hides("unconfirmed");
 }
 
 #[test]

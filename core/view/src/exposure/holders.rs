@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::RunnerHostname;
 use wardroom_api::audit::{DOCKER_SWARM, Receipt, ReceiptKind};
-use wardroom_api::v1::{AuditRecord, FileRecord, Secret};
+use wardroom_api::v1::{AuditRecord, FileRecord, FileRecordState, Secret};
 use wardroom_api::{ClusterView, VersionScope, service_of};
 
 use crate::copies::{self, Copies};
@@ -30,6 +30,8 @@ pub struct Holder {
     pub remaining_file_hosts: Vec<String>,
     /// Whether a file was on a machine that was removed before it confirmed the erasure.
     has_lost_file: bool,
+    /// Whether a remaining file was sent, but its arrival was never confirmed.
+    has_unconfirmed_file: bool,
 }
 
 impl Holder {
@@ -79,7 +81,8 @@ impl Holder {
             return state.to_owned();
         }
         let machines = list_or_count_machines(&self.remaining_file_hosts.iter().collect());
-        format!("{} on {machines}", format::count(self.remaining_file_hosts.len(), "file"))
+        let bound = if self.has_unconfirmed_file { "up to " } else { "" };
+        format!("{bound}{} on {machines}", format::count(self.remaining_file_hosts.len(), "file"))
     }
 }
 
@@ -169,6 +172,7 @@ pub(super) fn find_holders(
             for task in task_names(file) {
                 let holder = collector.add_file(hostname, task, file.since_ms);
                 holder.remaining_file_hosts.push(hostname.to_owned());
+                holder.has_unconfirmed_file |= file.copy.is_none() && file.state() == FileRecordState::Pending;
             }
         }
     }

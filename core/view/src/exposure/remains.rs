@@ -31,7 +31,11 @@ pub fn after_revocation(
     let task_ids: BTreeSet<&String> = files.iter().map(|file| &file.task_id).collect();
     if !task_ids.is_empty() {
         let services: BTreeSet<String> = files.iter().map(|file| service_of(&file.task_name).to_owned()).collect();
-        let verb = if task_ids.len() == 1 { "has" } else { "have" };
+        let verb = match task_ids.len() {
+            _ if files.iter().any(|file| file.reading() != Reading::Read) => "may have",
+            1 => "has",
+            _ => "have",
+        };
         let has_host_programs = files.iter().any(|file| !can_restart_readers(view, file));
         let has_other_value = secret.current != 0 && !version.includes(secret.current);
         let action = if has_host_programs { action_for_host_programs(has_other_value) } else { "restart" };

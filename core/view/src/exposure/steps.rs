@@ -416,11 +416,12 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
     }
 
     let evidence = if is_unreachable || !lost.is_empty() { Evidence::Unknown } else { Evidence::UnderWay };
-    let certainty = if lost.is_empty() { "still" } else { "may still be" };
+    let certainty = if evidence == Evidence::UnderWay { "still" } else { "may still be" };
     let summary = format!("{certainty} in {}", list_or_count(pending.union(&lost).cloned().collect(), "place"));
     let mut details = Vec::new();
     if !pending.is_empty() {
-        details.push(format!("still in {}", list_locations(view, pending)));
+        let certainty = if is_unreachable { "may still be" } else { "still" };
+        details.push(format!("{certainty} in {}", list_locations(view, pending)));
     }
     if !lost.is_empty() {
         details.push(format!("may still be in {}", list_locations(view, lost)));

@@ -224,7 +224,10 @@ impl<'a> Columns<'a> {
         }
 
         // Names are placed in this order until space runs out, so put the selected column first.
-        let ungranted_columns = (0..self.visible.len()).filter(|column| !granted_columns.contains(column));
+        let mut ungranted_columns: Vec<usize> =
+            (0..self.visible.len()).filter(|column| !granted_columns.contains(column)).collect();
+        // Folded stacks come before single services.
+        ungranted_columns.sort_by_key(|column| self.visible[*column].services.len() == 1);
         let other_columns = granted_columns.iter().copied().chain(ungranted_columns);
         let other_columns = other_columns.filter(|column| !self.is_selected(*column)).take(MAX_LABELS);
         let names = self.selected.into_iter().chain(other_columns).map(|column| Name {

@@ -150,7 +150,7 @@ fn draw_frame(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>, no
     } else {
         Border::Solid(Tone::Line)
     };
-    let (marker, status) = node_status(node, is_unreachable);
+    let (marker, status) = node_status(context, node);
     let inner = canvas.draw_box(area, border, marker + " ".into() + strong(&node.hostname), status);
     if context.is_selected(Machine::Worker(&node.id)) {
         canvas.select(line_at(area, area.y));
@@ -290,16 +290,17 @@ fn compact_lines(
 }
 
 /// The symbol before the worker's name, and the label for its state.
-fn node_status(node: &Node, is_unreachable: bool) -> (Text, Text) {
+fn node_status(context: &DrawContext<'_>, node: &Node) -> (Text, Text) {
     if node.has_left() {
         return (dim(symbol::NOTHING), dim("has left"));
     }
-    if is_unreachable {
+    if context.is_unreachable(node) {
         return (bad(symbol::BAD), Text::default());
     }
     match (node.state(), node.availability()) {
         (NodeState::Ready, Availability::Drain) => (warning(symbol::WAITING), warning("drained")),
         (NodeState::Ready, Availability::Pause) => (warning(symbol::WAITING), warning("paused")),
+        (NodeState::Ready, _) if context.model.stale_since_ms().is_some() => (dim(symbol::UNKNOWN), Text::default()),
         (NodeState::Ready, _) => (good(symbol::GOOD), dim(if node.runner { "runner" } else { "" })),
         _ => (dim(symbol::WAITING), dim("no status yet")),
     }

@@ -285,19 +285,19 @@ fn draw_versions(
         return;
     }
 
+    let view = &context.model.cluster;
+    let mut other_versions: Vec<u32> = secret.versions.iter().rev().map(|version| version.number).collect();
+    other_versions.retain(|number| *number != secret.current && secrets::is_value_stored(view, &secret.id, *number));
+
     let current = format!("v{}", secret.current);
     let is_revoked = secret.current == 0;
     let current_end = if is_revoked {
-        canvas.text((x, y), width, dim("revoked"))
+        canvas.text((x, y), width, dim(if other_versions.is_empty() { "revoked" } else { "only" }))
     } else if manager.unreachable_reason.is_some() {
         canvas.text((x, y), width, dim(format!(" {current} ")))
     } else {
         canvas.chip((x, y), width, accent(current), Tint::Accent)
     };
-
-    let view = &context.model.cluster;
-    let mut other_versions: Vec<u32> = secret.versions.iter().rev().map(|version| version.number).collect();
-    other_versions.retain(|number| *number != secret.current && secrets::is_value_stored(view, &secret.id, *number));
     if is_revoked && other_versions.is_empty() {
         return;
     }

@@ -22,8 +22,9 @@ const NUMBER_WIDTH: u16 = 8;
 const MIN_TEXT_WIDTH: u16 = 14;
 /// The width that a field needs in addition to its content: both edges and the cursor.
 const FIELD_PADDING: u16 = 3;
-/// An open list leaves this many lines for the plan.
+/// An open list leaves this many lines for the plan, or for the line that says what is missing.
 const PLAN_HEIGHT_WHILE_CHOOSING: u16 = 8;
+const ERROR_HEIGHT: u16 = 3;
 
 /// Draws the form, which shares the lines above `plan_bottom` with the plan. Returns the first line below the form.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, page: &OperationPage) -> u16 {
@@ -32,6 +33,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model
     let fields = form.visible_indexes().into_iter().map(|index| &form.fields[index]).enumerate();
     let label_width = fields.clone().map(|(_, field)| field.label.len()).max().unwrap_or(0).max(MIN_LABEL_WIDTH);
     let (folded, fields): (Vec<_>, Vec<_>) = fields.partition(|(_, field)| field.is_rare && !is_unfolded);
+    let plan_height = if page.operation.is_ok() { PLAN_HEIGHT_WHILE_CHOOSING } else { ERROR_HEIGHT };
     let label_x = area.x + MARGIN;
     let input_x = label_x + to_u16(label_width) + COLUMN_GAP;
 
@@ -45,7 +47,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model
         if is_focused {
             canvas.text((area.x, y), MARGIN, accent(symbol::FOCUS.to_string()));
         }
-        let later_lines = to_u16(fields.len() - row - 1 + folded.len().min(1)) + PLAN_HEIGHT_WHILE_CHOOSING;
+        let later_lines = to_u16(fields.len() - row - 1 + folded.len().min(1)) + plan_height;
         let height = plan_bottom.saturating_sub(y + later_lines).max(2).min(area.bottom() - y);
         let input_area = Rect { x: input_x, y, width: width_from(area, input_x), height };
         y += draw_input(canvas, input_area, model, page, field, is_focused);

@@ -140,11 +140,13 @@ fn worker_status(model: &Model, is_wide: bool) -> Option<Text> {
         return None;
     }
     let ready = members::workers(&model.cluster).filter(|node| node.state() == NodeState::Ready).count();
-    let marker = if ready == total { good(symbol::GOOD) } else { bad(symbol::BAD) };
-    let status = marker + plain(count_of_total(ready, total, "worker", is_wide));
-    // Workers report only to the leader. The data is stale when there is no leader or no connection, and the count may
-    // then be wrong, so dim it.
-    Some(if model.stale_since_ms().is_some() { status.dimmed() } else { status })
+    let count = plain(count_of_total(ready, total, "worker", is_wide));
+    // Workers report only to the leader, so the count may be wrong without a leader or a connection.
+    Some(match model.stale_since_ms() {
+        Some(_) => dim(symbol::UNKNOWN) + count.dimmed(),
+        None if ready == total => good(symbol::GOOD) + count,
+        None => bad(symbol::BAD) + count,
+    })
 }
 
 /// Formats a count as ` 2 of 3 workers`, or as ` 2/3 workers` on a narrow screen.

@@ -1,7 +1,7 @@
 //! Suggests what a newcomer can try, on each screen of a demo.
 
 use crate::keymap::{self, Context};
-use crate::model::{Model, ScreenId};
+use crate::model::{ListId, Model, ScreenId};
 
 /// A one-line tip for the current screen of a demo. `None` if the user could not follow the tip at the moment.
 pub fn demo_tip(model: &Model) -> Option<&'static str> {
@@ -19,11 +19,11 @@ pub fn demo_tip(model: &Model) -> Option<&'static str> {
         ScreenId::People => "Try: n adds a person or a runner. F4 resets the demo",
         ScreenId::Backups => "Try: n creates a backup, and v verifies it",
         ScreenId::Secrets => "Try: press r, then y, to rotate the selected secret. ] shows more tabs",
-        ScreenId::Secret(_) => "Try: b rolls back to an earlier value, and X shows who had this value",
-        ScreenId::Configs => "Try: e edits the text, and the plan shows the difference",
+        ScreenId::Secret(_) => "Try: X shows who had this value, and h shows its history",
+        ScreenId::Configs if model.secrets.has_configs() => "Try: e edits the text, and the plan shows the difference",
         ScreenId::Environments => "Try: ! shows only the variables that are missing somewhere",
-        ScreenId::Sources => "Try: t tests the source now",
-        ScreenId::Services | ScreenId::Service(_) => "Try: press l on web; its tasks log each new secret version",
+        ScreenId::Sources if model.selected(ListId::Sources).is_some() => "Try: t tests the source now",
+        ScreenId::Services | ScreenId::Service(_) => "Try: l shows the logs of a service, and a its secrets",
         ScreenId::Nodes => "Try: D disconnects a worker; then revoke one of its secrets",
         ScreenId::Checks => "Try: z mutes a finding, with a reason and an expiry date",
         ScreenId::Audit(_) => "Try: press / and type who=ben",

@@ -110,6 +110,9 @@ fn node_status(model: &Model, node: &Node) -> Status {
     match (node.state(), node.availability()) {
         (NodeState::Ready, Availability::Drain) => Status::new(symbol::WAITING, Tone::Warning, "drained"),
         (NodeState::Ready, Availability::Pause) => Status::new(symbol::WAITING, Tone::Warning, "no new tasks"),
+        (NodeState::Ready, _) if model.stale_since_ms().is_some() => {
+            Status::new(symbol::UNKNOWN, Tone::Dim, "was ready")
+        }
         (NodeState::Ready, _) => Status::new(symbol::GOOD, Tone::Good, "ready"),
         _ => Status::new(symbol::WAITING, Tone::Dim, "no status yet"),
     }

@@ -4,6 +4,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use wardroom_api::ClusterView;
 use wardroom_api::Labeled;
 use wardroom_api::v1::{FileRecordState, Reading, Rotation, RotationPhase, SecretFile, Service, Task, TaskState};
 use wardroom_view::order::Natural;
@@ -115,7 +116,7 @@ pub fn table_by_stack<'a>(
     build_table(model, is_listed, name, time_lines).with_stacks(by_stack)
 }
 
-/// Says how many of a stack's tasks are running, and on how many workers.
+/// Says how many of a stack's tasks are running, on how many workers, and how many of their files are verified.
 fn stack_summary(model: &Model, tasks: &[&Task]) -> Vec<Text> {
     let running_count = tasks.iter().filter(|task| task_status(model, task).tone == Tone::Good).count();
     let state = if running_count == tasks.len() {
@@ -124,7 +125,13 @@ fn stack_summary(model: &Model, tasks: &[&Task]) -> Vec<Text> {
         warning(format!("{} {} of {}", symbol::WARNING, format::number(running_count), format::number(tasks.len())))
     };
     let workers: BTreeSet<&String> = tasks.iter().map(|task| &task.node_id).filter(|id| !id.is_empty()).collect();
-    vec![state, dim(format::count(workers.len(), "worker")), Text::default()]
+    let known_tasks = tasks.iter().filter(|task| !is_state_unknown(model, task));
+    let verified: u64 = known_tasks.map(|task| verified_file_count(model, task) as u64).sum();
+    let total: u64 = tasks.iter().map(|task| task.files.len() as u64).sum();
+    let tone = if verified == total { Tone::Good } else { Tone::Warning };
+    let count = dim(format!("  {} of {}", format::number(verified), format::number(total)));
+    let files = if total == 0 { Text::default() } else { bar(verified, total, BAR_WIDTH, tone) + count };
+    vec![state, dim(format::count(workers.len(), "worker")), files]
 }
 
 fn build_table<'a>(
@@ -353,8 +360,11 @@ pub fn file_read_state(model: &Model, task: &Task, file: &SecretFile) -> Text {
     }
 }
 
-pub fn rotation_state(rotation: &Rotation) -> Status {
+pub fn rotation_state(view: &ClusterView, rotation: &Rotation) -> Status {
     match rotation.phase() {
+        _ if rotations::unreached_tasks(view, rotation, None) > 0 => {
+            Status::new(symbol::UNKNOWN, Tone::Warning, "unconfirmed")
+        }
         RotationPhase::Done => Status::new(symbol::GOOD, Tone::Good, "done"),
         RotationPhase::RolledBack => Status::new(symbol::BAD, Tone::Bad, "rolled back"),
         RotationPhase::RollingBack => Status::new(symbol::WARNING, Tone::Warning, "rolling back"),
@@ -396,14 +406,15 @@ pub fn rotations_table(model: &Model) -> Table<'_> {
     let (columns, cells) = Columns::<Rotation>::new()
         .with(Column::new("SECRET"), |rotation| strong(&rotation.secret_name))
         .with(Column::new("TO"), |rotation| plain(format!("v{}", rotation.to)).by_number(rotation.to))
-        .with(Column::new("STATE"), |rotation| rotation_state(rotation).text())
-        .with(Column::new("UPDATED"), updated_tasks_cell)
+        .with(Column::new("STATE"), |rotation| rotation_state(&model.cluster, rotation).text())
+        .with(Column::new("UPDATED"), |rotation| updated_tasks_cell(&model.cluster, rotation))
         .with(Column::new("BY").optional(2), |rotation| plain(history::actor_name(&model.cluster, &rotation.actor)))
         .with(Column::new("STARTED").optional(1), |rotation| {
             dim(time::clock_or_day(model.now_ms, rotation.started_at_ms)).by_time(rotation.started_at_ms)
         })
         .with(Column::new("WHY").optional(3), |rotation| {
-            if rotation_state(rotation).tone == Tone::Bad { warning(&rotation.message) } else { dim(&rotation.message) }
+            let has_failed = rotation_state(&model.cluster, rotation).tone == Tone::Bad;
+            if has_failed { warning(&rotation.message) } else { dim(&rotation.message) }
         })
         .into_columns_and_cell_builder();
     Table::new(columns, || rotation_rows(model), move |id| model.cluster.rotations.get(id).map(&cells))
@@ -412,12 +423,13 @@ pub fn rotations_table(model: &Model) -> Table<'_> {
 }
 
 /// Draws a bar that shows how many of the rotation's tasks have the new version.
-fn updated_tasks_cell(rotation: &Rotation) -> Cell {
-    let count = rotations::task_counts(rotation);
+fn updated_tasks_cell(view: &ClusterView, rotation: &Rotation) -> Cell {
+    let mut count = rotations::task_counts(rotation);
+    count.tasks += rotations::unreached_tasks(view, rotation, None) as u64;
     if count.tasks == 0 {
         return dim(no_tasks_note(rotation)).into();
     }
-    let bar = bar(count.verified, count.tasks, BAR_WIDTH, rotation_state(rotation).tone);
+    let bar = bar(count.verified, count.tasks, BAR_WIDTH, rotation_state(view, rotation).tone);
     let numbers = plain(format!("  {} of {}", count.verified, format::count(count.tasks, "task")));
     (bar + numbers).by_number(count.verified)
 }

@@ -218,7 +218,8 @@ pub fn table(model: &Model) -> Table<'_> {
         stack_of: Box::new(|key| stack_of_pair(model, RowKey::parse(key)?.pair_index)),
         summary: Box::new(|stack| stack_summary(model, stack)),
         name_width: tasks::max_name_width(model),
-        height: by_stack::full_height(model),
+        // The explanation of the selected row needs room too.
+        height: by_stack::full_height(model) * 3 / 4,
     })
 }
 

@@ -30,7 +30,7 @@ pub static STOLEN: Description = Description {
 /// the whole column instead of cutting it, since a cut bar would be misleading.
 const BAR_WIDTH: usize = 12;
 
-/// Counts the secrets that have a current value, and stores that number and the possible thefts in the screen cache.
+/// Counts the secrets that have a stored value, and stores that number and the possible thefts in the screen cache.
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let view = &model.cluster;
     let backup = theft::newest_backup(view);
@@ -38,9 +38,9 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let mut secret_count = usize::try_from(view.left_out.current).unwrap_or(0);
     let mut count_in_backup = 0;
     for (_, entry) in model.secrets.iter().filter(|(_, entry)| !entry.is_config) {
-        let Some(value_since_ms) = entry.value_since_ms else { continue };
-        secret_count += 1;
-        if backup.is_some_and(|backup| value_since_ms <= backup.at_ms) {
+        // A secret whose current version was revoked may still have earlier ones.
+        secret_count += usize::from(entry.value_since_ms.is_some() || entry.version_key_count > 0);
+        if backup.zip(entry.value_since_ms).is_some_and(|(backup, since_ms)| since_ms <= backup.at_ms) {
             count_in_backup += 1;
         }
     }
