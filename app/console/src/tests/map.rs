@@ -3,7 +3,7 @@
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
     Change, Changes, FileRecord, FileRecordState, Node, NodeState, Object, Role, Rotation, RotationPhase,
-    RotationProgress, Task, TaskState, change, watch_message,
+    RotationProgress, Service, Task, TaskState, UpdateState, UpdateStatus, change, watch_message,
 };
 
 use super::fixture::cluster;
@@ -174,6 +174,22 @@ fn a_rotation_that_has_left_out_an_unreachable_task_is_not_shown_as_done() {
     put(&mut play, rotation(file.version));
     play.shows("3 of 3 tasks");
     play.hides("unconfirmed");
+}
+
+#[test]
+fn a_rotation_is_planned_again_when_the_update_that_it_waits_for_ends() {
+    let mut play = showing((120, 40), cluster());
+    let api = |play: &Play, state: UpdateState| Service {
+        update_status: Some(UpdateStatus { state: state.into(), ..UpdateStatus::default() }),
+        ..play.model.cluster.service_named("api").unwrap().clone()
+    };
+    let (updating, completed) = (api(&play, UpdateState::Updating), api(&play, UpdateState::Completed));
+    put(&mut play, updating.clone());
+    let first_job = play.select("session_seed").keys("r").last_job().0;
+    put(&mut play, updating);
+    assert_eq!(play.last_job().0, first_job);
+    put(&mut play, completed);
+    assert_ne!(play.last_job().0, first_job);
 }
 
 #[test]

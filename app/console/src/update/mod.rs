@@ -107,7 +107,11 @@ fn dispatch(model: &mut Model, msg: Msg) {
             model.effects.push(Effect::Redraw);
         }
         Msg::Feed(event) => {
+            let awaited_before = operation::awaited_changes(model);
             feed::apply(model, *event);
+            if operation::awaited_changes(model) < awaited_before {
+                operation::replan(model);
+            }
             // For a page with many objects, this check is too slow to run on each event. It then runs on confirmation.
             if model.operation.as_ref().is_some_and(|state| state.page.subjects.len() <= SUBJECTS_FOLLOWED_MAX) {
                 operation::reload_if_subject_changed(model);

@@ -39,7 +39,7 @@ pub struct PlannedStep {
 }
 
 impl Outline {
-    pub const IDEA: &str = "The name changes, the file stays";
+    pub const IDEA: &str = "New versioned name, same file";
 
     /// Returns `None` if the secret has no value to replace.
     pub(super) fn new(

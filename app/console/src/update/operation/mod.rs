@@ -11,7 +11,7 @@ mod plan;
 mod result;
 
 pub use confirm::run_unconfirmed;
-pub use plan::reload_if_subject_changed;
+pub use plan::{awaited_changes, reload_if_subject_changed, replan};
 pub use result::on_job_finished;
 
 use crate::effect::{Effect, RequestId};

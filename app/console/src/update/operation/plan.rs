@@ -1,8 +1,9 @@
 //! Keeps the plan of a page up to date with its form, and reloads the page when one of its objects changes.
 
-use wardroom_api::v1::Confidential;
+use wardroom_api::v1::{Confidential, UpdateState};
 use wardroom_commands::output::{Stage, Transcript};
 use wardroom_commands::secret_value::{self, Addition};
+use wardroom_view::rotations;
 use zeroize::Zeroizing;
 
 use super::{known_values, paths, show_warning};
@@ -157,6 +158,18 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
     let text = format!("{name} has changed, so this page was reloaded: check it, then press tab or enter to continue");
     show_warning(model, text);
     true
+}
+
+/// Counts the unfinished updates and rotations that the plan of a rotation warns about. The plan is outdated once one of
+/// them has ended.
+pub fn awaited_changes(model: &Model) -> usize {
+    let view = &model.cluster;
+    let state = model.operation.as_ref().filter(|state| state.running_job.is_none());
+    let Some(rotated) = state.and_then(|state| state.plan.as_ref()?.plan.rotated.as_ref()) else { return 0 };
+    let [secret_id] = rotated.secret_ids.as_slice() else { return 0 };
+    let updates = view.services_granted(secret_id).filter_map(|service| service.update_status.as_ref());
+    updates.filter(|update| matches!(update.state(), UpdateState::Updating | UpdateState::RollbackStarted)).count()
+        + usize::from(view.rotation_of_secret(secret_id).is_some_and(rotations::is_running))
 }
 
 /// Builds the page again with current data, the same way that it was first opened.
