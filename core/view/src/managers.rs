@@ -73,6 +73,16 @@ pub fn managers(view: &ClusterView) -> Vec<Manager<'_>> {
     managers
 }
 
+/// The hostnames of the unreachable managers that are not known to have the log entry `index`.
+pub fn unreachable_without(view: &ClusterView, index: u64) -> Vec<String> {
+    let followers = view.leader().map(|leader| leader.followers.as_slice()).unwrap_or_default();
+    let has_entry = |id: &String| {
+        followers.iter().any(|follower| follower.node_id == *id && follower.matched >= index)
+            || view.managers.get(id).is_some_and(|status| status.last_index >= index)
+    };
+    view.unreachable_managers.keys().filter(|id| !has_entry(id)).map(|id| view.hostname(id).to_owned()).collect()
+}
+
 /// How many Raft log entries a manager is behind the leader, or 0 if that is unknown. We use the leader's record of the
 /// manager's progress if there is one, and otherwise the manager's own `status`.
 fn entries_behind(leader: Option<&ManagerStatus>, node_id: &str, status: Option<&ManagerStatus>) -> u64 {

@@ -66,7 +66,11 @@ pub(super) fn service(inputs: &VerdictInputs<'_>, id: &str, earlier_update: Opti
             return Verdict::failed(Report::failure(format!("service {}", failure.reason)).hint(failure.advice));
         }
     };
-    let mut verdict = Verdict::done(format!("{name}: {text}"));
+    let mut verdict =
+        Verdict::done(match tasks.iter().filter(|task| members::is_task_unreachable(view, task)).count() {
+            0 => format!("{name}: {text}"),
+            count => format!("{name}: {text}, except for {} on unreachable nodes", format::count(count, "task")),
+        });
     // Scripts that were written for Docker look for this line.
     verdict.note(NoteLevel::Info, format!("verify: Service {id} {verification}"));
     verdict

@@ -125,6 +125,11 @@ impl Entry {
         self.fields.first()
     }
 
+    /// A secret whose current version was revoked may still have earlier ones.
+    pub fn has_stored_value(&self) -> bool {
+        self.version > 0 || self.version_key_count > 0
+    }
+
     pub fn begins_with(&self, prefix: &str) -> bool {
         self.fields.first_starts_with("name", prefix)
     }

@@ -186,9 +186,8 @@ fn count_tasks(model: &Model, rotation: &Rotation, only_service: Option<&str>) -
 
     // A finished rotation keeps its final numbers, no matter what has happened to the tasks since.
     if matches!(rotation.phase(), RotationPhase::Done | RotationPhase::RolledBack) {
-        let updated = services.map(|service| service.tasks as usize).sum();
-        let total = updated + rotations::unreached_tasks(&model.cluster, rotation, only_service);
-        return TaskCount { updated, total };
+        let total = services.map(|service| service.tasks as usize).sum();
+        return TaskCount { updated: total, total };
     }
 
     if is_rolling_forward(rotation) {
@@ -245,14 +244,15 @@ pub fn service_state(model: &Model, rotation: &Rotation, service: &RotationProgr
     let has_passed_monitor_time = service.settled >= service.tasks;
     let mut active_tasks = model.cluster.tasks_of_service(&service.service_id).filter(|task| format::is_active(task));
 
-    if total == 0 {
+    let unreached = rotations::unreached_tasks(&model.cluster, rotation, Some(&service.service_id));
+    if unreached > 0 {
+        warning(symbol::UNKNOWN) + plain(format!(" {} unreachable", format::count(unreached, "task")))
+    } else if total == 0 {
         dim(format!("{} no running task", symbol::WAITING))
     } else if rotation.phase() == RotationPhase::Failed && updated < total {
         bad(symbol::BAD) + plain(format!(" {updated} of {total} have v{to}"))
     } else if updated == total && is_rollback {
         good(symbol::GOOD) + plain(format!(" back on v{to}"))
-    } else if rotation.phase() == RotationPhase::Done && updated < total {
-        warning(symbol::UNKNOWN) + plain(format!(" {} unreachable", format::count(total - updated, "task")))
     } else if rotation.phase() == RotationPhase::Done {
         good(symbol::GOOD) + plain(format!(" every task got v{to}"))
     } else if updated == total && has_passed_monitor_time {

@@ -170,7 +170,7 @@ fn a_rotation_that_has_left_out_an_unreachable_task_is_not_shown_as_done() {
     };
     put(&mut play, rotation(file.version + 1));
     play.keys("8").shows("? unconfirmed");
-    play.shows("3 of 4 tasks");
+    play.shows("3 of 3 tasks, 1 unreachable");
     put(&mut play, rotation(file.version));
     play.shows("3 of 3 tasks");
     play.hides("unconfirmed");

@@ -11,7 +11,7 @@ use super::{Exposure, UNKNOWN_TIME_MS, credential_steps, format_time};
 use crate::copies::{self, Copies};
 use crate::evidence::Evidence;
 use crate::grants;
-use crate::{Capabilities, credentials, format, history, members, rotations, secrets};
+use crate::{Capabilities, credentials, format, history, managers, members, rotations, secrets};
 
 /// A condition that must hold before a leaked value counts as dealt with. The variants are in the order in which they
 /// become true during a revocation.
@@ -347,6 +347,10 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
     let stored_version =
         leak.versions.iter().copied().find(|number| secrets::is_value_stored(view, &secret.id, *number));
     let Some(number) = stored_version else {
+        let behind = managers::unreachable_without(view, secret.version_index);
+        if destroys_revoked_values && secret.version_index > 0 && !behind.is_empty() {
+            return Step::unknown(goal, format!("may still be on {}", copies::abbreviated_list(&behind)));
+        }
         return match leak.destroyed_at_ms {
             None | Some(UNKNOWN_TIME_MS) => Step::done(goal, "it is no longer listed".to_owned()),
             Some(at_ms) => {

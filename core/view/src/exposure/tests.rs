@@ -75,6 +75,18 @@ fn several_destroyed_versions_are_dated_by_the_last() {
 }
 
 #[test]
+fn a_value_is_not_destroyed_while_an_unreachable_manager_has_missed_the_change() {
+    let mut view = view(vec![version(1, VersionState::Destroyed, 0), version(2, VersionState::Current, 0)]);
+    view.secrets.get_mut("s").unwrap().version_index = 20;
+    view.unreachable_managers.insert("m".into(), "stopped".into());
+    for (last_index, evidence) in [(19, Evidence::Unknown), (20, Evidence::Confirmed)] {
+        view.managers.insert("m".into(), wardroom_api::v1::ManagerStatus { last_index, ..Default::default() });
+        let step = exposure(&view, 1, &[]).steps.into_iter().find(|step| step.goal == Goal::Destroyed);
+        assert_eq!(step.unwrap().evidence, evidence);
+    }
+}
+
+#[test]
 fn records_that_are_no_longer_kept_are_a_limit() {
     let view = view(vec![version(1, VersionState::Current, 0)]);
     let mut records = records(&[(10, change("secret.create", "db")), (90, receipt(Read, "db", 1, "w1", "web.1"))]);

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Grant, Plan, PlanAction, Secret, Service};
+use wardroom_api::v1::{CheckLevel, Grant, Plan, PlanAction, Secret, Service};
 
 use super::{PlanLine, Verb};
-use crate::{access, copies, format, grants, secrets};
+use crate::{access, copies, format, grants, members, secrets};
 
 /// A grant that a change adds or removes.
 #[derive(Clone, Debug, PartialEq)]
@@ -196,11 +196,16 @@ fn services_line(verb: Verb, edits: &[&GrantEdit], task_verb: &str, note: &str, 
 /// grants.
 fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
     let mut new_workers = BTreeSet::new();
+    let mut unreachable_workers = BTreeSet::new();
     let mut services_by_operator: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for edit in added {
         let Some(secret) = find_granted_secret(view, &edit.grant) else { continue };
         if let Some(service) = view.service_named(&edit.service) {
             new_workers.extend(workers_without_secret(view, service, secret));
+            let tasks = view.tasks_of_service(&service.id).filter(|task| format::is_active(task));
+            let nodes = tasks.filter_map(|task| view.nodes.get(&task.node_id));
+            let unreachable = nodes.filter(|node| members::is_node_unreachable(view, node));
+            unreachable_workers.extend(unreachable.map(|node| node.hostname.clone()));
         }
         for operator in access::operators_gaining_access(view, secret, &edit.service) {
             services_by_operator.entry(operator.name.clone()).or_default().insert(edit.service.clone());
@@ -209,6 +214,12 @@ fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
 
     let pronoun = if are_about_one_secret(added) { "it" } else { "one of them" };
     let mut lines = Vec::new();
+    if !unreachable_workers.is_empty() {
+        new_workers.retain(|hostname| !unreachable_workers.contains(hostname));
+        let names = copies::abbreviated_list(&Vec::from_iter(unreachable_workers));
+        let line = PlanLine::sentence(names, format!("cannot be reached, and cannot get {pronoun} yet"));
+        lines.push(PlanLine { level: CheckLevel::Warn, ..line });
+    }
     if !new_workers.is_empty() {
         let text = format!("{} not have {pronoun} now", if new_workers.len() == 1 { "does" } else { "do" });
         lines.push(PlanLine::for_names(Verb::Reaches, Vec::from_iter(new_workers), "worker", text));

@@ -145,7 +145,7 @@ async fn creation_plan(
         Some(length) => format!("v1 with {length} random characters"),
         None => "v1".to_owned(),
     };
-    let detail = format!("{value}, encrypted on every manager's disk; no service can read it without a grant");
+    let detail = format!("{value}, encrypted on the managers' disks; no service can read it without a grant");
     plan.step(PlanAction::Create, name, detail);
     let has_rotation_policy = request.schedule.is_some() || request.max_age_ms > 0;
     if has_rotation_policy && !session.target.capabilities().has_rotation_policies {

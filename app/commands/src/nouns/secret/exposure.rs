@@ -16,6 +16,7 @@ use wardroom_view::exposure::{self, Exposure, Holder, LeakedVersion, Step};
 use wardroom_view::members;
 
 use crate::nouns::secret::requests::{external_source_settings, missing_version_error, split_version};
+use crate::nouns::status::with_managers;
 use crate::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use crate::output::{Output, Table};
 use crate::session::Session;
@@ -41,7 +42,7 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
         Err(report) if report.exit != Exit::NotFound => return Err(report),
         lookup => lookup,
     };
-    let view = session.view(exposure::KINDS).await?;
+    let view = with_managers(session.view(exposure::KINDS).await?, &session.status().await?);
     let (_, records) = session.audit_records(AuditFilter::default()).await?;
     let records: Vec<&AuditRecord> = records.iter().collect();
 

@@ -34,7 +34,12 @@ pub fn text(context: &DrawContext<'_>, screen_width: u16) -> Text {
     }
     let erasure_count = distribution.in_memory().filter(|file| must_be_erased(file, distribution.secret)).count();
     if erasure_count > 0 {
-        let short_text = bad(format!("{} must be erased", format::count(erasure_count, "file")));
+        // A file that was only sent may have arrived.
+        let is_in_doubt = |file: &&File<'_>| file.state == FileState::Unanswered && file.file_record.erasure_pending;
+        let doubtful_count = distribution.in_memory().filter(is_in_doubt).count();
+        let bound = if doubtful_count > 0 { "up to " } else { "" };
+        let short_text =
+            bad(format!("{bound}{} must be erased", format::count(erasure_count + doubtful_count, "file")));
         let long_text = strong(name) + ": ".into() + short_text.clone();
         return if long_text.width() <= width { long_text } else { short_text };
     }

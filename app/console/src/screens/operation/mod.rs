@@ -21,7 +21,7 @@ use super::{Canvas, map};
 use crate::model::{Model, OperationPage};
 use crate::operations::CombinedPlan;
 use crate::theme::{Tone, symbol};
-use crate::widgets::{Text, bad, below, dim, plain, strong, styled, to_u16, wrap};
+use crate::widgets::{Text, accent, bad, below, dim, plain, strong, styled, to_u16, wrap};
 
 const MIN_PLAN_HEIGHT: u16 = 2;
 /// If the plan has at least this many lines, blank lines separate it from the form above and from what follows below.
@@ -247,6 +247,9 @@ fn field_fits_beside(prompt: &[String], width: usize) -> bool {
 /// because the user has to see the whole name to type it.
 fn draw_confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, prompt: &[String]) {
     canvas.lines(area, prompt.iter().map(strong));
+    if page.name_to_confirm().is_some() && !area.is_empty() {
+        canvas.text((area.x, area.y), MARGIN, accent(symbol::FOCUS.to_string()));
+    }
     let (x, y) = if field_fits_beside(prompt, wrap_width(area)) {
         (area.x + MARGIN + to_u16(plain(&prompt[0]).width()) + COLUMN_GAP, area.y)
     } else {

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_api::teams::owns;
-use wardroom_api::v1::{AuditRecord, Operator, OperatorRole, Team};
+use wardroom_api::v1::{AuditRecord, Operator, OperatorRole, Secret, Team, Version};
 use wardroom_api::{FormerAccess, SOURCE};
 use wardroom_view::access::AccessReason;
 use wardroom_view::attention::certificates::is_expiring;
@@ -87,6 +87,11 @@ fn count_readable_secrets(model: &Model, screen_cache: &mut ScreenCache) {
     let mut totals: Vec<usize> = teams.iter().map(|team| teams::owned_secret_count(screen_cache, team)).collect();
     let unowned_count = secret_count(model).saturating_sub(totals.iter().sum());
     totals.push(unowned_count);
+    let without_value = model.secrets.iter().filter(|(_, entry)| !entry.is_config && !entry.has_stored_value());
+    for secret in without_value.filter_map(|(id, _)| model.cluster.secrets.get(id)) {
+        let total = &mut totals[owner_index(teams, &secret.name)];
+        *total = total.saturating_sub(1);
+    }
 
     for operator in model.cluster.operators.values() {
         screen_cache.readable.insert(operator.id.clone(), readable_counts(model, operator, &totals));
@@ -118,7 +123,8 @@ fn readable_counts(model: &Model, operator: &Operator, totals: &[usize]) -> Vec<
         (OperatorRole::Viewer | OperatorRole::Unspecified, _) => {}
     }
     let operator_access = access::OperatorAccess::new(view, operator);
-    for secret in candidate_ids.into_iter().filter_map(|id| view.secrets.get(id)).filter(|secret| !is_config(secret)) {
+    let has_value = |secret: &&Secret| !is_config(secret) && secret.versions.iter().any(Version::has_value);
+    for secret in candidate_ids.into_iter().filter_map(|id| view.secrets.get(id)).filter(has_value) {
         // Access for any other reason is already included in the counts that were copied from `totals`.
         if matches!(operator_access.reason_for(secret), Some(AccessReason::Shared(_) | AccessReason::Token)) {
             counts[owner_index(teams, &secret.name)] += 1;

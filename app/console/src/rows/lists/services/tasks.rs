@@ -126,11 +126,13 @@ fn stack_summary(model: &Model, tasks: &[&Task]) -> Vec<Text> {
     };
     let workers: BTreeSet<&String> = tasks.iter().map(|task| &task.node_id).filter(|id| !id.is_empty()).collect();
     let known_tasks = tasks.iter().filter(|task| !is_state_unknown(model, task));
-    let verified: u64 = known_tasks.map(|task| verified_file_count(model, task) as u64).sum();
-    let total: u64 = tasks.iter().map(|task| task.files.len() as u64).sum();
-    let tone = if verified == total { Tone::Good } else { Tone::Warning };
-    let count = dim(format!("  {} of {}", format::number(verified), format::number(total)));
-    let files = if total == 0 { Text::default() } else { bar(verified, total, BAR_WIDTH, tone) + count };
+    let verified: usize = known_tasks.map(|task| verified_file_count(model, task)).sum();
+    let total: usize = tasks.iter().map(|task| task.files.len()).sum();
+    let files = match total {
+        0 => Text::default(),
+        _ if verified == total => dim(format!("{} ", secrets::verified_label(&model.cluster))) + good(symbol::GOOD),
+        _ => plain(format!("{} of {}", format::number(verified), format::number(total))),
+    };
     vec![state, dim(format::count(workers.len(), "worker")), files]
 }
 
@@ -424,14 +426,17 @@ pub fn rotations_table(model: &Model) -> Table<'_> {
 
 /// Draws a bar that shows how many of the rotation's tasks have the new version.
 fn updated_tasks_cell(view: &ClusterView, rotation: &Rotation) -> Cell {
-    let mut count = rotations::task_counts(rotation);
-    count.tasks += rotations::unreached_tasks(view, rotation, None) as u64;
+    let count = rotations::task_counts(rotation);
     if count.tasks == 0 {
         return dim(no_tasks_note(rotation)).into();
     }
     let bar = bar(count.verified, count.tasks, BAR_WIDTH, rotation_state(view, rotation).tone);
     let numbers = plain(format!("  {} of {}", count.verified, format::count(count.tasks, "task")));
-    (bar + numbers).by_number(count.verified)
+    let unreached = match rotations::unreached_tasks(view, rotation, None) {
+        0 => Text::default(),
+        count => warning(format!(", {} unreachable", format::number(count))),
+    };
+    (bar + numbers + unreached).by_number(count.verified)
 }
 
 /// Selects the task whose id is the row's key, and the service of that task.

@@ -38,8 +38,7 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     let mut secret_count = usize::try_from(view.left_out.current).unwrap_or(0);
     let mut count_in_backup = 0;
     for (_, entry) in model.secrets.iter().filter(|(_, entry)| !entry.is_config) {
-        // A secret whose current version was revoked may still have earlier ones.
-        secret_count += usize::from(entry.value_since_ms.is_some() || entry.version_key_count > 0);
+        secret_count += usize::from(entry.has_stored_value());
         if backup.zip(entry.value_since_ms).is_some_and(|(backup, since_ms)| since_ms <= backup.at_ms) {
             count_in_backup += 1;
         }
