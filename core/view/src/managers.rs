@@ -2,9 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::v1::{Election, ManagerStatus, Node, Role};
+use wardroom_api::v1::{Election, ManagerStatus, Node, Role, Secret, StatusResponse};
 use wardroom_api::{ClusterView, RaftRole};
 
+use crate::Capabilities;
 use crate::order::natural_order;
 
 /// We warn about a manager once it is this many Raft log entries behind the leader.
@@ -73,8 +74,21 @@ pub fn managers(view: &ClusterView) -> Vec<Manager<'_>> {
     managers
 }
 
-/// The hostnames of the unreachable managers that are not known to have the log entry `index`.
-pub fn unreachable_without(view: &ClusterView, index: u64) -> Vec<String> {
+/// Adds the status of each manager to a view of the cluster. The console gets this status as a stream of events, but a
+/// command has to request it and add it here.
+pub fn with_managers(mut view: ClusterView, status: &StatusResponse) -> ClusterView {
+    view.managers = status.managers.iter().map(|manager| (manager.node_id.clone(), manager.clone())).collect();
+    view.unreachable_managers = status.lost.iter().map(|lost| (lost.node_id.clone(), lost.reason.clone())).collect();
+    view
+}
+
+/// The hostnames of the unreachable managers that are not known to have the latest change of the secret.
+pub fn unreachable_without(view: &ClusterView, secret: &Secret) -> Vec<String> {
+    let index = secret.version_index;
+    // A removed secret has no index, and a Docker Swarm does not report its managers' logs.
+    if index == 0 || !Capabilities::of(view).destroys_revoked_values {
+        return Vec::new();
+    }
     let followers = view.leader().map(|leader| leader.followers.as_slice()).unwrap_or_default();
     let has_entry = |id: &String| {
         followers.iter().any(|follower| follower.node_id == *id && follower.matched >= index)

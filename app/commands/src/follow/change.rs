@@ -7,6 +7,7 @@ use tokio::time::Instant;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{AuditFilter, AuditRecord, Kind, RotateSecretResponse};
 use wardroom_report::Report;
+use wardroom_view::managers::with_managers;
 use wardroom_view::{Capabilities, service_status};
 
 use super::wait::{self, LiveView, Observation};
@@ -176,10 +177,13 @@ pub(super) fn show_progress(verdict: &Verdict, session: &Session) {
     }
 }
 
-/// Returns the audit records. Also fills in `view.monitoring`, which holds the list of backups.
+/// Returns the audit records. Also fills in `view.monitoring`, which holds the list of backups, and the managers'
+/// statuses, which a short wait may not have seen.
 async fn read_history(view: &mut ClusterView, session: &Session) -> Result<Vec<AuditRecord>, Report> {
     if Capabilities::of(view).has_monitoring {
         view.monitoring = session.view(&[Kind::Cluster, Kind::Monitoring]).await?.monitoring;
+        let status = session.status().await?;
+        *view = with_managers(std::mem::take(view), &status);
     }
     let (_cluster, records) = session.audit_records(AuditFilter::default()).await?;
     Ok(records)

@@ -1,11 +1,13 @@
 //! Works out the progress and result of changes to services, nodes and the managers' keys.
 
+use std::collections::BTreeSet;
+
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Availability, RestartCondition, Role, ServiceSpec, UpdateStatus};
 use wardroom_report::{Exit, Report};
 use wardroom_view::members::{self, RaftStatus};
 use wardroom_view::service_status::{self, ServiceStatus};
-use wardroom_view::{Capabilities, format, grants, key_changes, keys, secrets, time};
+use wardroom_view::{Capabilities, copies, format, grants, key_changes, keys, secrets, time};
 
 use super::keys::{KeyProgress, incomplete_error, key_progress};
 use super::{NO_STALL_TIMEOUT, NODE_STEP_TIMEOUT, State, Verdict, VerdictInputs};
@@ -66,11 +68,14 @@ pub(super) fn service(inputs: &VerdictInputs<'_>, id: &str, earlier_update: Opti
             return Verdict::failed(Report::failure(format!("service {}", failure.reason)).hint(failure.advice));
         }
     };
-    let mut verdict =
-        Verdict::done(match tasks.iter().filter(|task| members::is_task_unreachable(view, task)).count() {
-            0 => format!("{name}: {text}"),
-            count => format!("{name}: {text}, except for {} on unreachable nodes", format::count(count, "task")),
-        });
+    let unreachable = tasks.iter().filter(|task| members::is_task_unreachable(view, task));
+    let hostnames: BTreeSet<String> = unreachable.map(|task| view.hostname(&task.node_id).to_owned()).collect();
+    let text = if hostnames.is_empty() { text.to_owned() } else { text.replace("every task", "every reachable task") };
+    let mut verdict = Verdict::done(format!("{name}: {text}"));
+    if !hostnames.is_empty() {
+        let hostnames = copies::abbreviated_list(&Vec::from_iter(hostnames));
+        verdict.note(NoteLevel::Warning, format!("the change may not have reached the tasks on {hostnames} (down)"));
+    }
     // Scripts that were written for Docker look for this line.
     verdict.note(NoteLevel::Info, format!("verify: Service {id} {verification}"));
     verdict

@@ -10,7 +10,7 @@ use wardroom_report::{Exit, Report};
 use wardroom_view::backups::{self, BackupWithValue};
 use wardroom_view::exposure::remains;
 use wardroom_view::grants::awaits_value;
-use wardroom_view::{Capabilities, copies, credentials, format, secrets};
+use wardroom_view::{Capabilities, copies, credentials, format, managers, secrets};
 
 use super::{Verdict, VerdictInputs};
 use crate::output::NoteLevel;
@@ -100,8 +100,16 @@ pub fn affected_backups<'a>(
     }
 }
 
-/// Adds warnings about the places from which wardroom cannot erase a value: running programs and backups.
+/// Adds warnings about the places from which wardroom cannot erase a value: stopped managers, programs and backups.
 pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, secret_id: &str, version: VersionScope) {
+    if let Some(secret) = inputs.view.secrets.get(secret_id) {
+        for hostname in managers::unreachable_without(inputs.view, secret) {
+            verdict.note(
+                NoteLevel::Warning,
+                format!("{hostname} is unreachable, and may store the value until it is back"),
+            );
+        }
+    }
     let files_in_use = remains::files_in_use(inputs.view, secret_id, |number| version.includes(number));
     let (restartable, others): (Vec<_>, Vec<_>) =
         files_in_use.into_iter().partition(|file| remains::can_restart_readers(inputs.view, file));

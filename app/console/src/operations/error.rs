@@ -155,7 +155,8 @@ pub enum EditError {
 
 /// Rewords advice about options for a user who has filled in a form, which has fields for them.
 pub fn in_form_words(text: &str) -> String {
-    const WORDS: [(&str, &str); 3] = [
+    const WORDS: [(&str, &str); 4] = [
+        ("also give --secret-rm with its name", "edit it in Grants (5, then ])"),
         ("omit --erase-old", "set Old value to \"keep it\""),
         ("use --generate N for a random value", "choose \"random\" as the value"),
         ("what --trim removes", "whitespace or encoding"),

@@ -347,8 +347,8 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
     let stored_version =
         leak.versions.iter().copied().find(|number| secrets::is_value_stored(view, &secret.id, *number));
     let Some(number) = stored_version else {
-        let behind = managers::unreachable_without(view, secret.version_index);
-        if destroys_revoked_values && secret.version_index > 0 && !behind.is_empty() {
+        let behind = managers::unreachable_without(view, secret);
+        if !behind.is_empty() {
             return Step::unknown(goal, format!("may still be on {}", copies::abbreviated_list(&behind)));
         }
         return match leak.destroyed_at_ms {

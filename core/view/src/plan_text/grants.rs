@@ -217,7 +217,7 @@ fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
     if !unreachable_workers.is_empty() {
         new_workers.retain(|hostname| !unreachable_workers.contains(hostname));
         let names = copies::abbreviated_list(&Vec::from_iter(unreachable_workers));
-        let line = PlanLine::sentence(names, format!("cannot be reached, and cannot get {pronoun} yet"));
+        let line = PlanLine::sentence("", format!("{names} cannot be reached, and cannot get {pronoun} yet"));
         lines.push(PlanLine { level: CheckLevel::Warn, ..line });
     }
     if !new_workers.is_empty() {

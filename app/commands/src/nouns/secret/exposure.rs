@@ -13,10 +13,10 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_view::access::history::Reader;
 use wardroom_view::backups::BackupWithValue;
 use wardroom_view::exposure::{self, Exposure, Holder, LeakedVersion, Step};
+use wardroom_view::managers::with_managers;
 use wardroom_view::members;
 
 use crate::nouns::secret::requests::{external_source_settings, missing_version_error, split_version};
-use crate::nouns::status::with_managers;
 use crate::output::columns::holder::{NOW, WHEN, WHERE, WHO};
 use crate::output::{Output, Table};
 use crate::session::Session;

@@ -20,6 +20,7 @@ use wardroom_view::attention::Severity;
 use wardroom_view::attention::{self, ClusterFinding};
 use wardroom_view::evidence::Evidence;
 use wardroom_view::managers::Quorum;
+use wardroom_view::managers::with_managers;
 use wardroom_view::secret_index::SecretIndex;
 use wardroom_view::{copies, members, rotations};
 
@@ -102,14 +103,6 @@ pub async fn run(arguments: &Status, session: &mut Session) -> Result<(), Report
         findings::fail_at_severity(&view, &findings, severity)?;
     }
     Ok(())
-}
-
-/// Adds the status of each manager to a view of the cluster. The console gets this status as a stream of events, but a
-/// command has to request it and add it here.
-pub fn with_managers(mut view: ClusterView, status: &v1::StatusResponse) -> ClusterView {
-    view.managers = status.managers.iter().map(|manager| (manager.node_id.clone(), manager.clone())).collect();
-    view.unreachable_managers = status.lost.iter().map(|lost| (lost.node_id.clone(), lost.reason.clone())).collect();
-    view
 }
 
 struct Counts {

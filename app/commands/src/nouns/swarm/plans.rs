@@ -5,10 +5,11 @@ use wardroom_api::v1::{self, Kind, PlanAction, Role};
 use wardroom_api::{CallError, ClusterView, Labeled};
 use wardroom_report::{Exit, Report};
 use wardroom_view::format::{count, is_active};
+use wardroom_view::managers::with_managers;
 use wardroom_view::managers::{Quorum, managers};
 use wardroom_view::{keys, members, time};
 
-use crate::nouns::status::{may_be_stale, with_managers};
+use crate::nouns::status::may_be_stale;
 use crate::output::Plan;
 use crate::session::{Calls, Session};
 

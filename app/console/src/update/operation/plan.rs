@@ -12,7 +12,9 @@ use crate::model::operation::PlanningJob;
 use crate::model::operation::{LastKey, OperationPage};
 use crate::model::{Dirty, Model};
 use crate::operations::catalog::{edit_config, edit_service, grant_secret, typed};
-use crate::operations::{CombinedPlan, ConsoleChange, Job, Operation, OperationError, Origin, Page, Subject};
+use crate::operations::{
+    CombinedPlan, ConsoleChange, Job, Operation, OperationError, Origin, Page, Subject, in_form_words,
+};
 use crate::rows::selection;
 
 /// Turns the page's current input into an operation that can run. Fails if the input is invalid, or if one of the
@@ -123,6 +125,11 @@ pub fn on_plan_computed(model: &mut Model, mut transcripts: Vec<Transcript>) {
     {
         plans.push(plan);
         notes.clear();
+    }
+    if !state.page.form.fields.is_empty() {
+        for hint in transcripts.iter_mut().filter_map(|transcript| transcript.error.as_mut()?.hint.as_mut()) {
+            *hint = in_form_words(hint);
+        }
     }
     let plan = CombinedPlan::new(transcripts, operation, &state.page.title(), &model.cluster);
     state.set_plan(plan, &model.cluster, model.now_ms);

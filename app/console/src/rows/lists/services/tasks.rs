@@ -43,7 +43,7 @@ pub static ROTATIONS: Description = Description {
 };
 
 /// The width of a rotation's progress bar.
-const BAR_WIDTH: usize = 16;
+const BAR_WIDTH: usize = 10;
 /// The maximum number of symbols for the files of one task.
 const FILE_DOTS: usize = 6;
 /// The minimum width of a task's time line.
@@ -431,12 +431,12 @@ fn updated_tasks_cell(view: &ClusterView, rotation: &Rotation) -> Cell {
         return dim(no_tasks_note(rotation)).into();
     }
     let bar = bar(count.verified, count.tasks, BAR_WIDTH, rotation_state(view, rotation).tone);
-    let numbers = plain(format!("  {} of {}", count.verified, format::count(count.tasks, "task")));
-    let unreached = match rotations::unreached_tasks(view, rotation, None) {
-        0 => Text::default(),
-        count => warning(format!(", {} unreachable", format::number(count))),
+    let numbers = plain(format!("{} of {}", count.verified, format::count(count.tasks, "task")));
+    let text = match rotations::unreached_tasks(view, rotation, None) {
+        0 => bar + "  ".into() + numbers,
+        unreached => numbers + warning(format!(", {} unreachable", format::number(unreached))),
     };
-    (bar + numbers + unreached).by_number(count.verified)
+    text.by_number(count.verified)
 }
 
 /// Selects the task whose id is the row's key, and the service of that task.
