@@ -3,7 +3,11 @@
 use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
+use wardroom_api::v1::VersionState;
 use wardroom_view::secret_index::FileCounts;
+use wardroom_view::{Backend, Capabilities, grants, rotations};
+
+use super::{Link, Model};
 
 /// A machine on the cluster map, by node id. A manager that also runs tasks is drawn twice, once in each role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -71,4 +75,48 @@ pub struct MapCache {
     pub groups: Vec<SecretGroup>,
     /// The ids of the secrets that workers hold only inside an expanded template, and not as files of their own.
     pub only_in_templates: BTreeSet<String>,
+}
+
+/// Whoever has more secrets than this is past the first steps.
+const FIRST_STEPS_SECRETS_MAX: usize = 4;
+
+/// Which of the first steps are done, on a cluster that was empty when the console opened.
+#[derive(Clone, Copy, Debug)]
+pub struct FirstSteps {
+    /// Create, grant, rotate and revoke.
+    pub are_done: [bool; 4],
+}
+
+impl Model {
+    /// Notes whether the cluster has no service, when its data first arrives.
+    pub fn note_empty_start(&mut self) {
+        if self.link == Link::Live {
+            self.has_started_empty.get_or_insert(self.cluster.services.is_empty());
+        }
+    }
+
+    /// Returns `None` if the user needs no first steps, or has taken them all.
+    pub fn first_steps(&self) -> Option<FirstSteps> {
+        let view = &self.cluster;
+        let is_new = self.has_started_empty == Some(true) && view.secret_count() <= FIRST_STEPS_SECRETS_MAX;
+        // A demo is empty only while it is being filled, and a Docker Swarm gets its services from elsewhere.
+        let can_follow = !self.is_demo && !self.is_read_only() && Capabilities::of(view).backend == Backend::Wardroom;
+        if !is_new || !can_follow {
+            return None;
+        }
+        let mut versions = view.secrets.values().flat_map(|secret| &secret.versions);
+        let is_rotated =
+            versions.clone().any(|version| version.number > 1) && !view.rotations.values().any(rotations::is_running);
+        let is_revoked = versions.any(|version| version.state() == VersionState::Revoked);
+        // Revoking a secret removes its grants.
+        let is_granted = view.services.values().any(|service| is_revoked || !grants::of_service(service).is_empty());
+        let are_done = [view.secret_count() > 0, is_granted, is_rotated, is_revoked];
+        are_done.contains(&false).then_some(FirstSteps { are_done })
+    }
+
+    /// Whether the console may quit to start a demo or a lesson. Quitting stops the user's own cluster, so that must
+    /// not run any service.
+    pub fn offers_demo(&self) -> bool {
+        self.options.offers_demo && self.cluster.services.is_empty() && self.first_steps().is_some()
+    }
 }

@@ -3,7 +3,6 @@
 
 pub mod activity;
 pub mod filter;
-pub mod first_steps;
 mod followed;
 pub mod geometry;
 pub mod key_cache;

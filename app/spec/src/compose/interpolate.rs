@@ -32,8 +32,8 @@ enum IfUnset {
     Refuse,
 }
 
-/// Replaces the variables in a secret value. `budget` limits how much text they may insert, and must be the same for all
-/// texts of one file.
+/// Replaces the variables in a secret value. `budget` limits how much text they may insert, and must be the same for
+/// all texts of one file.
 pub fn interpolate_text(
     text: String,
     location: &SourceLocation,

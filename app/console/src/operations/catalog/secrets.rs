@@ -260,7 +260,7 @@ pub fn rotate_page(secrets: &Targets<'_, Secret>, erase_default: EraseDefault) -
 /// Adds the choice for `--erase-old` to the form, and returns it. Adds nothing if there is no old value to erase.
 ///
 /// The default can depend on where the new value comes from. In that case this adds two choices with different
-/// defaults, and only one of them is visible at a time. `value` is `None` if the new value comes from a followed source.
+/// defaults, and only one of them is visible at a time. `value` is `None` if the secret follows a source.
 fn add_erase_choices(
     form: &mut Form,
     secrets: &Targets<'_, Secret>,

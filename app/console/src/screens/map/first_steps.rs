@@ -3,7 +3,7 @@
 use ratatui::layout::Rect;
 
 use crate::keymap::{self, Action, Context};
-use crate::model::first_steps::FirstSteps;
+use crate::model::map::FirstSteps;
 use crate::model::{ListId, Model};
 use crate::operations::OperationId;
 use crate::screens::Canvas;

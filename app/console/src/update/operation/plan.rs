@@ -167,8 +167,8 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
     true
 }
 
-/// Counts the unfinished updates and rotations that the plan of a rotation warns about. The plan is outdated once one of
-/// them has ended.
+/// Counts the unfinished updates and rotations that the plan of a rotation warns about. The plan is outdated once one
+/// of them has ended.
 pub fn awaited_changes(model: &Model) -> usize {
     let view = &model.cluster;
     let state = model.operation.as_ref().filter(|state| state.running_job.is_none());
