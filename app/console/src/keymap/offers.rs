@@ -5,6 +5,7 @@ use wardroom_view::{Capabilities, keys};
 
 use super::{Action, Binding, Context, bindings, current_context, rights, takes_text};
 use crate::input::Key;
+use crate::model::operation::LastKey;
 use crate::model::{ListId, Model, OperationPage, Overlay, RevealKind, RevealStage, ScreenId};
 use crate::operations::OperationId;
 use crate::operations::catalog::{edit_config, rollback, unconfirmed_copies};
@@ -171,6 +172,7 @@ fn is_rotation_paused(model: &Model) -> bool {
 fn operation_label(state: &OperationPage, action: Action, is_typing: bool) -> Option<&'static str> {
     let form = &state.page.form;
     let asks_for_name = state.name_to_confirm().is_some();
+    let awaits_enter = state.may_start_value_early() || state.last_key == LastKey::Stray;
     let plan_verb = match &state.plan {
         Some(_) if state.operation.is_ok() && state.page.has_own_wording => Some(state.page.verb),
         Some(page_plan) if state.operation.is_ok() => Some(page_plan.plan.verb),
@@ -186,7 +188,9 @@ fn operation_label(state: &OperationPage, action: Action, is_typing: bool) -> Op
         Action::Accept if asks_for_name => Some(plan_verb.unwrap_or("run it")),
         Action::Accept if form.focused_list().is_some() => Some("choose"),
         Action::Accept if is_typing || (form.focused_field().is_some() && state.operation.is_err()) => Some("continue"),
+        Action::Accept if awaits_enter => Some("continue"),
 
+        Action::Run if awaits_enter => Some(NO_LABEL),
         Action::Run if state.is_refused() => Some("check again"),
         Action::Run if needs_more_input(state) => Some(NO_LABEL),
         Action::Run => Some(plan_verb.unwrap_or(NO_LABEL)),

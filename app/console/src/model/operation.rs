@@ -243,6 +243,12 @@ impl OperationPage {
         self.takes_text() || form.searches_with_letter(letter, is_run_key) || (form.awaits_value_below() && !is_run_key)
     }
 
+    /// Whether the focus has just reached the choice of where the value comes from. Users often start typing the value
+    /// there, one field too early, so a `y` is not a confirmation.
+    pub fn may_start_value_early(&self) -> bool {
+        self.last_key == LastKey::MovedFocus && self.page.form.is_on_value_source_choice() && !self.takes_text()
+    }
+
     /// Erases the secret values that were typed into the form.
     pub fn wipe(&mut self) {
         self.page.form.wipe();

@@ -434,6 +434,8 @@ fn lookalike_prefix_length(rows: &[Vec<Text>], column_index: usize, cell: &Text,
 /// Makes a cell fit into `width` by dropping as little as possible of the first `prefix_length` bytes of each name in
 /// it. Prefers to cut after a separator such as `_`. A shortened cell is drawn entirely in the tone of its last part.
 fn without_prefix(cell: &Text, width: usize, prefix_length: usize) -> Text {
+    const MIN_START_WIDTH: usize = 4;
+
     let Some((_, tone)) = cell.0.last() else { return cell.clone() };
     if cell.width() <= width || prefix_length <= ELLIPSIS_WIDTH {
         return cell.clone();
@@ -446,8 +448,11 @@ fn without_prefix(cell: &Text, width: usize, prefix_length: usize) -> Text {
     let other_cuts = prefix.map(|(offset, _)| offset);
     for cut in cuts_after_separators.chain(other_cuts) {
         let text = elide_start_of_names(&names, cut);
-        if text.width() <= width {
-            return styled(text, *tone);
+        if let Some(spare) = width.checked_sub(text.width()) {
+            // The start of a single name may tell it from those with the same end.
+            let keeps_start = spare >= MIN_START_WIDTH && names.is_ascii() && !names.contains(' ');
+            let start = if keeps_start { &names[..spare.min(cut)] } else { "" };
+            return styled(format!("{start}{}", text.as_str()), *tone);
         }
     }
     styled(elide_start_of_names(&names, prefix_length), *tone)
@@ -502,7 +507,7 @@ mod tests {
     fn long_names_lose_their_common_beginning() {
         insta::assert_snapshot!(drawn(18, &["shop_payment_key", "shop_payment_certificate"]), @r"
          NAME        SIZE
-         …key          9B
+         shop_pa…key   9B
          …certifica…   9B
         ");
         insta::assert_snapshot!(drawn(18, &["sh -c first", "sh -c second"]), @r"
@@ -517,8 +522,8 @@ mod tests {
         insta::assert_snapshot!(drawn(18, &["db", "shop_payment_key_eu", "shop_payment_key_us"]), @r"
          NAME        SIZE
          db            9B
-         …key_eu       9B
-         …key_us       9B
+         shop…key_eu   9B
+         shop…key_us   9B
         ");
         assert!(drawn(18, &["db", "shoppaymentkeyeu", "shoppaymentkeyus"]).contains("…ymentkeyus"));
     }

@@ -50,8 +50,8 @@ impl Outline {
     ) -> Option<Self> {
         let old = secret.current_version()?;
         let step = |step: Step, detail| PlannedStep { title: step.name().to_owned(), detail, destroys: false };
-        let mut steps =
-            vec![step(Step::Store, format!("on {}", format::count(managers::managers(view).len(), "manager")))];
+        let reachable_count = managers::managers(view).len().saturating_sub(view.unreachable_managers.len());
+        let mut steps = vec![step(Step::Store, format!("on {}", format::count(reachable_count, "manager")))];
 
         let task_count: usize = services.iter().map(|service| service.desired_tasks).sum();
         let monitor_times: BTreeSet<u64> =

@@ -88,7 +88,8 @@ fn condense_destroyed_versions(
 
     let on_managers = match view.nodes.values().filter(|node| node.role() == Role::Manager).count() {
         0 | 1 => "on the manager".to_owned(),
-        count => format!("on the {count} managers"),
+        count if view.unreachable_managers.is_empty() => format!("on the {count} managers"),
+        count => format!("on {} of {count} managers now", count.saturating_sub(view.unreachable_managers.len())),
     };
     let names: Vec<String> = revoked.iter().map(|revocation| revocation.secret.name.clone()).collect();
     let versions = format::count(numbers.len(), "version");

@@ -11,6 +11,7 @@ use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{SafeText, Text, accent, bad, dim, heading, line, plain, strong, warning};
 
+const MAX_BRANCHES: usize = 12;
 const MAX_TASK_DOTS: usize = 4;
 const MAX_STEP_WIDTH: usize = 26;
 const GAP: usize = 2;
@@ -64,7 +65,7 @@ fn versioned(name: &str, base_tone: fn(String) -> Text, suffix_tone: fn(String) 
 
 /// Returns a branch for each file or, if there are more than `max_count`, for each stack.
 fn branches(files: &[StableFile], max_count: usize, width: usize) -> Vec<Branch> {
-    let max_count = max_count.max(2);
+    let max_count = max_count.clamp(2, MAX_BRANCHES);
     let mut sorted: Vec<&StableFile> = files.iter().collect();
     sorted.sort_by_key(|file| &file.stack);
     let is_same_stack =

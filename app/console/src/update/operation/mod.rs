@@ -181,9 +181,7 @@ fn continues_stray_text(state: &OperationPage, action: Option<Action>) -> bool {
         // The previous key was a `y` that we refused. Take it as the start of a word, unless the user now presses `y`
         // again, reopens the editor, or is typing into a field.
         LastKey::RefusedRun => !is_run_key && !reopens_editor(state, action) && !state.takes_text(),
-        // The focus has just reached the choice of where the value comes from. Users often start typing the value
-        // there, one field too early, so a `y` is not a confirmation.
-        LastKey::MovedFocus => is_run_key && state.page.form.is_on_value_source_choice() && !state.takes_text(),
+        LastKey::MovedFocus => is_run_key && state.may_start_value_early(),
         LastKey::Other => false,
     }
 }

@@ -381,7 +381,7 @@ pub fn rotation_state(view: &ClusterView, rotation: &Rotation) -> Status {
 /// Returns the note for a rotation that changes no task. It uses the past tense once the rotation has ended, because
 /// tasks that were started later may use the secret.
 pub fn no_tasks_note(rotation: &Rotation) -> &'static str {
-    if rotations::is_running(rotation) { "no task reads it" } else { "no task was using it" }
+    if rotations::is_running(rotation) { "no task reads it" } else { "no task was running" }
 }
 
 /// Lists the running rotations before the others, each newest first. A completed rotation is hidden behind the list's
