@@ -218,4 +218,5 @@ fn a_docker_swarm_has_health_and_stacks_but_no_refusals_or_teams() {
     assert_eq!(*play.model.screen(), ScreenId::Services);
     play.keys("7<tab><tab>").shows("* changes");
     play.hides("o refused");
+    play.keys("4a").shows("On rotation: always restart");
 }

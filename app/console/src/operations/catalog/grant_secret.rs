@@ -19,10 +19,11 @@ use crate::operations::{ConsoleChange, Operation, Page, PageError, Selected};
 const ON_ROTATION: [(OnChange, &str); 4] = [
     (OnChange::Auto, "restart unless re-read"),
     (OnChange::Swap, "no restart"),
-    (OnChange::Restart, "always restart"),
+    (OnChange::Restart, ALWAYS_RESTART),
     (OnChange::Signal, "send a signal"),
 ];
 
+const ALWAYS_RESTART: &str = "always restart";
 const HAS_IT: &str = "has it already";
 pub const DEFAULT_MODE: u32 = 0o444;
 /// The value of [`Grant::pinned`] for a grant that follows the secret's current version.
@@ -39,7 +40,7 @@ struct FileFields {
 
 impl FileFields {
     /// Adds the fields with the settings of an existing grant. For a new grant, they are folded.
-    fn add(form: &mut Form, existing: Option<&Grant>) -> Self {
+    fn add(form: &mut Form, existing: Option<&Grant>, view: &ClusterView) -> Self {
         let default_grant = Grant { mode: DEFAULT_MODE, ..Grant::default() };
         let grant = existing.unwrap_or(&default_grant);
         let first_index = form.fields.len();
@@ -48,7 +49,9 @@ impl FileFields {
         let mode = form.add(mode.required().with_rule(check_mode));
         let owner = proposed_line("Owner", &format!("{}:{}", grant.uid, grant.gid)).hint("uid:gid");
         let owner = form.add(owner.required().with_rule(check_owner));
-        let on_change = form.add(choice("On rotation", ON_ROTATION).choose(&grant.on_change()));
+        let can_swap = Capabilities::of(view).changes_files_in_place;
+        let options = if can_swap { &ON_ROTATION[..] } else { &[(OnChange::Auto, ALWAYS_RESTART)] };
+        let on_change = form.add(choice("On rotation", options.iter().copied()).choose(&grant.on_change()));
         let signal = if grant.signal.is_empty() { "SIGHUP" } else { &grant.signal };
         let signal = form.add(proposed_line("Signal", signal).only_with(&on_change, &OnChange::Signal));
         for field in &mut form.fields[first_index..] {
@@ -160,7 +163,7 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
         form.focus = 1;
     }
     let existing_grant = find_grant(view, &service, &secret).cloned();
-    let file = FileFields::add(&mut form, existing_grant.as_ref());
+    let file = FileFields::add(&mut form, existing_grant.as_ref(), view);
 
     let title = match (secret.as_str(), service.as_str()) {
         ("", "") => "Grant secrets to services".to_owned(),
