@@ -14,12 +14,14 @@ use crate::widgets::{SafeText, Text, dim, line, strong};
 /// In a list with at most this many rows, all stacks start open.
 const SHORT_LIST_ROWS: usize = 12;
 
+type Lookup<'a, T> = Box<dyn Fn(&str) -> T + 'a>;
+
 /// Says how a table is grouped by stack. The name of a row must be the first part of its first cell.
 pub struct ByStack<'a> {
     /// Returns the stack of the row with a given key.
-    pub stack_of: Box<dyn Fn(&str) -> Option<&'a str> + 'a>,
+    pub stack_of: Lookup<'a, Option<&'a str>>,
     /// Builds the cells that follow a stack's name.
-    pub summary: Box<dyn Fn(&str) -> Vec<Text> + 'a>,
+    pub summary: Lookup<'a, Vec<Text>>,
     pub name_width: usize,
     /// The lines that the list may fill with open stacks.
     pub height: usize,

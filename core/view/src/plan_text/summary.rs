@@ -75,7 +75,7 @@ pub fn merge_warnings<'a>(checks: impl Iterator<Item = &'a PlanLine>) -> Vec<Pla
         names.sort_by(|a, b| natural_order(a, b));
         let services = format::count(names.len(), "service");
         let (subject, text) = (format!("The warning for {services}"), format!("each of {services}{rest}"));
-        lines.push(PlanLine { subject, text, names, ..group[0].clone() });
+        lines.push(PlanLine { subject, names, text, ..group[0].clone() });
     }
     lines
 }

@@ -166,7 +166,9 @@ mod tests {
 
     fn typed(ticked: Option<BTreeSet<usize>>, script: &str) -> Options {
         let mut options = Options { ticked, ..Options::new(["api", "email", "mail-2", "mail"].map(Item::new).into()) };
-        Key::script(script).into_iter().for_each(|key| options.handle_key(key));
+        for key in Key::script(script) {
+            options.handle_key(key);
+        }
         options
     }
 
