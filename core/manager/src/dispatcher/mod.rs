@@ -219,6 +219,10 @@ impl Dispatcher for DispatcherHandler {
         // Apply the node's rate limit before asking a quorum.
         sessions.admit_registration(&node, Instant::now()).map_err(|error| self.session_failure(&node, error))?;
         self.confirm_leadership().await?;
+        // A new cluster elects its leader before it lists its first nodes. They must not be taken for unknown ones.
+        if self.context.replica.read(|state| state.cluster().is_none()) {
+            return Err(Failure::Unavailable("the cluster is still being created; try again".to_owned()).into());
+        }
         self.record_if_unknown(&node, &request).await;
         let (node, actor) = self.calling_node(&request)?;
 

@@ -4,14 +4,17 @@
 use std::time::Duration;
 
 use tokio::time::timeout;
+use wardroom_api::v1::SessionRequest;
+use wardroom_api::v1::dispatcher_client::DispatcherClient;
 use wardroom_state::State;
 use wardroom_state::command::Command;
 
 use super::fleet::{Fleet, TEST_TIMEOUT, actor, secret};
 use super::manager_fixture::ManagerFixture;
+use crate::auth::caller::{Caller, Identity};
 use crate::config::Timing;
 use crate::status_table::StatusEntry;
-use crate::{ForceNewClusterError, NewClusterSource, force_new_cluster};
+use crate::{ForceNewClusterError, NewClusterSource, dispatcher, force_new_cluster};
 
 async fn force_new_cluster_term(member: &ManagerFixture, from: NewClusterSource) -> Result<u64, ForceNewClusterError> {
     let done = force_new_cluster(&member.config(), member.keyring(), &member.dependencies(), from).await?;
@@ -149,4 +152,19 @@ async fn a_new_cluster_can_start_from_a_state_on_an_empty_disk() {
     other.wait_leader().await;
     let index = other.create(6).await;
     other.assert_agreement(index, 7).await;
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_being_created_has_left_no_node_behind() {
+    let mut fleet = Fleet::create_stopped(1, u64::MAX);
+    fleet.start(0).await;
+    let context = fleet.manager(0).context();
+    context.consensus.initialize(fleet.members()).await.unwrap();
+    fleet.wait_leader().await;
+    let _term = context.tables.sessions.begin_term(tokio::time::Instant::now());
+
+    let mut request = tonic::Request::new(SessionRequest::default());
+    request.extensions_mut().insert(Caller::new(Identity::Worker("w1".to_owned()), "10.0.0.7:1"));
+    let refusal = DispatcherClient::new(dispatcher::service(context)).session(request).await.unwrap_err();
+    assert!(refusal.message().contains("still being created"), "{refusal}");
 }
