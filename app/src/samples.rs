@@ -20,6 +20,7 @@ const BACKUPS_DIR: &str = "backups";
 const BACKUP_KEY_FILE: &str = "key.txt";
 
 /// Creates the alert hook, the backup directory and the backup key that the sample commands refer to.
+#[expect(deprecated, reason = "backups use the X25519 keys that `age-keygen` makes")]
 pub fn create_files(cluster_dir: &ClusterDir) -> io::Result<DemoFiles> {
     cluster_dir.add_hook(ALERT_HOOK, ALERT_SCRIPT)?;
     let backups = cluster_dir.dir.join(BACKUPS_DIR);

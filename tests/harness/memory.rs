@@ -105,8 +105,8 @@ fn written_ranges(pages: &File, range: &Range<u64>) -> io::Result<Vec<Range<u64>
         if length < 8 {
             break;
         }
-        for entry in entries[..length].chunks_exact(8) {
-            let flags = u64::from_le_bytes(entry.try_into().expect("eight bytes"));
+        for entry in entries[..length].as_chunks().0 {
+            let flags = u64::from_le_bytes(*entry);
             if flags & (IN_MEMORY | IN_SWAP) != 0 {
                 match runs.last_mut() {
                     Some(run) if run.end == page * PAGE => run.end += PAGE,

@@ -62,9 +62,14 @@ fn begin_image(width: u16, height: u16) -> String {
     )
 }
 
+fn size(screen: &Screen) -> (u16, u16) {
+    let (rows, columns) = screen.size();
+    (rows.get(), columns.get())
+}
+
 /// Returns an SVG image of one screen.
 pub fn still(screen: &Screen) -> String {
-    let (rows, columns) = screen.size();
+    let (rows, columns) = size(screen);
     let mut svg = begin_image(columns * WIDTH + 2 * MARGIN, rows * HEIGHT + 2 * MARGIN);
     for row in 0..rows {
         let _ = writeln!(svg, "{}", draw_row(screen, row));
@@ -79,7 +84,7 @@ pub fn bold_texts(svg: &str) -> impl Iterator<Item = &str> {
 
 /// Returns an SVG image that shows the frames in a loop. A viewer without animations shows the last frame.
 pub fn animation(frames: &[Frame]) -> String {
-    let (rows, columns) = frames[0].screen.size();
+    let (rows, columns) = size(&frames[0].screen);
     let width = columns * WIDTH + 2 * MARGIN;
     let height = (rows + 2) * HEIGHT + 2 * MARGIN;
     let mut svg = begin_image(width, height);

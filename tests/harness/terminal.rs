@@ -48,7 +48,7 @@ impl Terminal {
         }
         let child = pair.slave.spawn_command(command).unwrap();
         drop(pair.slave);
-        let screen = Arc::new(Mutex::new(vt100::Parser::new(rows, columns, 0)));
+        let screen = Arc::new(Mutex::new(vt100::Parser::new(rows.try_into().unwrap(), columns.try_into().unwrap(), 0)));
         let output = Arc::new(Output::default());
         let mut written = pair.master.try_clone_reader().unwrap();
         let to_screen = Arc::clone(&screen);
@@ -186,7 +186,7 @@ impl Terminal {
         // Resize the emulator first, because the program repaints as soon as it learns the new size.
         // A late frame for the old size may still arrive, and the emulator cannot show a wide character in a single
         // column.
-        self.screen.lock().unwrap().screen_mut().set_size(rows, columns.max(2));
+        self.screen.lock().unwrap().screen_mut().set_size(rows.try_into().unwrap(), columns.max(2).try_into().unwrap());
         let size = PtySize { rows, cols: columns, pixel_width: 0, pixel_height: 0 };
         self.master.resize(size).unwrap();
     }

@@ -10,7 +10,7 @@ use std::path::Path;
 
 use harness::daemon::Daemon;
 use harness::until::until;
-use jiff::{ToSpan, Zoned};
+use jiff::{ToSpan, ZonedDateTime};
 use serde_json::Value;
 
 use crate::daemon::lifecycle::{daemon, join};
@@ -54,7 +54,7 @@ fn ends(daemon: &Daemon, name: &str) {
 
 /// A key and a certificate for shop.example, which ends at the beginning of a day.
 fn certificate(days_from_now: i32) -> Vec<u8> {
-    let end = Zoned::now().date() + days_from_now.days();
+    let end = ZonedDateTime::now().date() + days_from_now.days();
     let mut params = rcgen::CertificateParams::new(["shop.example".to_owned()]).unwrap();
     params.not_after = rcgen::date_time_ymd(end.year().into(), end.month().unsigned_abs(), end.day().unsigned_abs());
     let key = rcgen::KeyPair::generate().unwrap();

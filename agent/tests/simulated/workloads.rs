@@ -170,7 +170,7 @@ impl Running for Timer {
     async fn signal(&mut self, _signal: &str) -> Result<(), ExecutorError> {
         tokio::time::sleep(Duration::from_millis(self.signal_ms.load(Ordering::SeqCst))).await;
         let one_less = |count: u32| count.checked_sub(1);
-        if self.refused_signals.fetch_update(Ordering::SeqCst, Ordering::SeqCst, one_less).is_ok() {
+        if self.refused_signals.try_update(Ordering::SeqCst, Ordering::SeqCst, one_less).is_ok() {
             return Err(SignalError::Send(std::io::Error::other("told to fail")).into());
         }
         self.signals.fetch_add(1, Ordering::SeqCst);

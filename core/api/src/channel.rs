@@ -1,7 +1,6 @@
 //! Builds gRPC channels and clients with the message limits and deadlines that both ends agree on.
 
 use std::future::Future;
-use std::pin::Pin;
 use std::time::Duration;
 
 use hyper_util::rt::TokioIo;
@@ -85,11 +84,7 @@ fn lazy_boxed(connector: Connector) -> Channel {
 
 fn connect_boxed(connector: Connector) -> BoxFuture<Channel, Error> {
     Box::pin(async move {
-        let endpoint = endpoint();
-        // Without this box, Rust 1.90 cannot prove that the future is `Send`.
-        let connecting: Pin<Box<dyn Future<Output = _> + Send + '_>> =
-            Box::pin(endpoint.connect_with_connector(service_fn(move |_: Uri| connector())));
-        connecting.await
+        endpoint().connect_with_connector(service_fn(move |_: Uri| connector())).await
     })
 }
 

@@ -34,7 +34,7 @@ pub(crate) fn find(
     }
 
     let variable_name = variable_names[0]; // Errors always use the name in lower case.
-    match Matcher::builder().all(escape_at_signs(&proxy_url)).build().intercept(address) {
+    match Matcher::builder().all(escape_at_signs(&proxy_url)).build_lossy().intercept(address) {
         Some(proxy) if proxy.uri().scheme_str() == Some("http") => Ok(Some(proxy)),
         Some(_) => Err(format!("{variable_name} is not an http:// proxy; no other kind is supported").into()),
         None => Err(format!("{variable_name} is not the address of a proxy").into()),
@@ -51,7 +51,7 @@ fn is_excluded(address: &Uri, no_proxy: &str) -> bool {
         "*,0.0.0.0/0,::/0".clone_into(&mut exclusions);
     }
     // Only the matcher's handling of `no_proxy` is wanted here. It needs some proxy for that, so give it a dummy.
-    Matcher::builder().all("http://proxy").no(exclusions).build().intercept(address).is_none()
+    Matcher::builder().all("http://proxy").no(exclusions).build_lossy().intercept(address).is_none()
 }
 
 /// Escapes every `@` in a proxy's URL except the last. hyper's matcher would end the credentials at the first `@`,

@@ -2,6 +2,8 @@
 //!
 //! The age library takes its random bytes from the system's generator. Its internal buffers cannot be wiped here.
 
+#![expect(deprecated, reason = "backups use the X25519 keys that `age-keygen` makes")]
+
 use std::io::{self, Read, Write};
 
 use age::armor::ArmoredReader;

@@ -115,6 +115,7 @@ fn write_backup(state: &State, master_key: &MasterKey, encryption: BackupEncrypt
     file
 }
 
+#[expect(deprecated, reason = "backups use the X25519 keys that `age-keygen` makes")]
 fn identity() -> (age::x25519::Identity, Vec<String>) {
     let identity = age::x25519::Identity::generate();
     let recipient = identity.to_public().to_string();

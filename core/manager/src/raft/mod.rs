@@ -10,6 +10,7 @@
 //! ```
 
 #![allow(clippy::result_large_err, reason = "openraft's storage error is that large, and its traits ask for it")]
+#![allow(clippy::unused_async_trait_impl, reason = "openraft's traits are async, even where this store never waits")]
 
 mod election;
 mod members;

@@ -16,6 +16,7 @@ use crate::config::Timing;
 use crate::status_table::StatusEntry;
 use crate::{ForceNewClusterError, NewClusterSource, dispatcher, force_new_cluster};
 
+#[expect(clippy::result_large_err, reason = "it contains openraft's storage error")]
 async fn force_new_cluster_term(member: &ManagerFixture, from: NewClusterSource) -> Result<u64, ForceNewClusterError> {
     let done = force_new_cluster(&member.config(), member.keyring(), &member.dependencies(), from).await?;
     Ok(done.term)

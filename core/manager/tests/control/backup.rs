@@ -1,5 +1,7 @@
 //! Tests that a backup is encrypted before it leaves the cluster, and contains every acknowledged write.
 
+#![expect(deprecated, reason = "backups use the X25519 keys that `age-keygen` makes")]
+
 use age::secrecy::ExposeSecret;
 use tonic::{Code, Status};
 use wardroom_api::v1;

@@ -104,7 +104,7 @@ fn parse_day(text: &str, now_ms: i64) -> Option<i64> {
         "yesterday" => Some(start_of_day(now_ms) - DAY_MS),
         _ => {
             let date: Date = text.parse().ok()?;
-            let start = date.to_zoned(TimeZone::UTC).ok()?;
+            let start = date.to_zoned_datetime(TimeZone::UTC).ok()?;
             Some(start.timestamp().as_millisecond())
         }
     }

@@ -241,7 +241,7 @@ pub fn parse_since(text: &str, now_ms: i64) -> Result<i64, Report> {
     }
     // A time without a zone is in this machine's zone.
     if let Ok(local_time) = text.parse::<DateTime>()
-        && let Ok(at) = local_time.to_zoned(TimeZone::system())
+        && let Ok(at) = local_time.to_zoned_datetime(TimeZone::system())
     {
         return Ok(at.timestamp().as_millisecond());
     }
