@@ -38,7 +38,7 @@ pub fn open_backup(
     let state = &backup.state;
     Ok(BackupContents {
         cluster_id: backup.cluster_id.clone(),
-        cluster_name: state.cluster().map(|cluster| cluster.name.clone()).unwrap_or_default(),
+        cluster_name: state.cluster().map_or_default(|cluster| cluster.name.clone()),
         index: backup.index,
         created_at_ms: backup.created_at_ms,
         secrets: state.secrets().len(),

@@ -84,7 +84,7 @@ fn nodes_are_labelled_and_drained_and_only_removed_when_down() {
     );
     let plan = demo.run(&["node", "demote", "--plan", &manager]).ok();
     assert!(plan.contains(&manager) && plan.contains("ACTION"), "{plan}");
-    assert!(rows(&demo).iter().filter(|row| row["role"] == "manager").count() == 3);
+    assert_eq!(rows(&demo).iter().filter(|row| row["role"] == "manager").count(), 3);
     let page = demo.run(&["node", "inspect", "self", "--pretty"]).ok();
     assert!(page.contains("Manager Status:\n Address:") && page.contains("Certificate:"), "{page}");
     demo.run(&["node", "inspect", "self", "--pretty", "--format", "json"]).refused(2, &["pretty template"]);

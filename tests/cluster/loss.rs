@@ -78,7 +78,7 @@ fn only_the_majority_side_of_a_partition_accepts_writes() {
         let secret_names = machines.named(&leader).ask(&["secret", "ls"])?.to_string();
         (secret_names.contains("on-the-majority") && !secret_names.contains("on-the-minority")).then_some(())
     });
-    assert!(majority.ask(&["audit", "ls"]).unwrap()["chain"] == "unbroken");
+    assert_eq!(majority.ask(&["audit", "ls"]).unwrap()["chain"], "unbroken");
 }
 
 #[test]

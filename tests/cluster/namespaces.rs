@@ -134,7 +134,7 @@ impl Machines {
     pub(crate) fn running(&self, service: &str) -> Vec<Value> {
         let tasks = self.manager().ask(&["service", "ps", service]).unwrap_or_default();
         let running = |task: &&Value| task["state"].as_str().is_some_and(|state| state.eq_ignore_ascii_case("running"));
-        tasks.as_array().map(|tasks| tasks.iter().filter(running).cloned().collect()).unwrap_or_default()
+        tasks.as_array().map_or_default(|tasks| tasks.iter().filter(running).cloned().collect())
     }
 
     /// The path at which this process can read a task's file.

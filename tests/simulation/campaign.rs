@@ -96,7 +96,7 @@ pub(crate) fn run(seeds: &[u64], scenario: Option<Scenario>, jobs: usize) -> io:
     if !failed.is_empty() {
         println!("\nto repeat the failed seeds:");
     }
-    let scenario = scenario.map(|scenario| format!(" --scenario {}", scenario.name())).unwrap_or_default();
+    let scenario = scenario.map_or_default(|scenario| format!(" --scenario {}", scenario.name()));
     for (seed, finding) in &failed {
         println!("cargo sim --seed {seed}{scenario}  # {finding}");
     }
@@ -140,7 +140,7 @@ fn run_without_bugs(detections: &[(u64, PlantedBug)], jobs: usize) -> io::Result
     for_each_in_parallel(runs.into_iter(), jobs, |(seed, scenario, drill)| {
         let result = Seed::simulate(seed, scenario, None, drill)?;
         if !result.ok {
-            let drill = drill.map(|drill| format!(" --drill {}", drill.name())).unwrap_or_default();
+            let drill = drill.map_or_default(|drill| format!(" --drill {}", drill.name()));
             println!(
                 "FAILED: cargo sim --seed {seed} --scenario {}{drill}  # {}",
                 scenario.name(),

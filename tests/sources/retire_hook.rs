@@ -47,10 +47,7 @@ fn await_destroyed(demo: &Demo, version: usize) {
 fn finding(demo: &Demo, version: usize) -> String {
     let status = demo.line("status --format json").json();
     let mut findings = status["findings"].as_array().unwrap().iter();
-    findings
-        .find(|finding| finding["name"] == format!("retire/key/v{version}"))
-        .map(Value::to_string)
-        .unwrap_or_default()
+    findings.find(|finding| finding["name"] == format!("retire/key/v{version}")).map_or_default(Value::to_string)
 }
 
 fn await_finding(demo: &Demo, version: usize, text: &str) -> String {

@@ -124,7 +124,7 @@ pub(super) fn command_of(test: &[String]) -> Vec<String> {
 
 /// Adds `duration` to `start`, but at most ten years, so that a huge setting cannot overflow.
 fn add_capped(start: Instant, duration: Duration) -> Instant {
-    const NEVER: Duration = Duration::from_secs(10 * 365 * 24 * 60 * 60);
+    const NEVER: Duration = Duration::from_hours(10 * 365 * 24);
     start + duration.min(NEVER)
 }
 

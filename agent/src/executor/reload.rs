@@ -73,7 +73,7 @@ pub enum CommandError {
 
 /// The systemd units that the service restarts when its files change.
 pub(super) fn restarted_units(run: &RunSpec) -> &[String] {
-    run.reload.as_ref().map(Reload::restarted_units).unwrap_or_default()
+    run.reload.as_ref().map_or_default(Reload::restarted_units)
 }
 
 /// Runs the reload hook `how` for the files of `job`.

@@ -195,7 +195,7 @@ impl TaskReads {
     /// Returns, for each file path, which processes have read which versions. This is saved so that the information
     /// survives a restart of the worker.
     pub(crate) fn save(&self) -> BTreeMap<String, SavedReads> {
-        self.event_thread().map(|thread| thread.save(&self.task)).unwrap_or_default()
+        self.event_thread().map_or_default(|thread| thread.save(&self.task))
     }
 
     pub(crate) fn restore(&self, saved: BTreeMap<String, SavedReads>) {

@@ -135,8 +135,7 @@ fn systemctl(arguments: &[&str]) -> String {
         .args(arguments)
         .stdin(Stdio::null())
         .output()
-        .map(|output| String::from_utf8_lossy(&output.stdout).into_owned())
-        .unwrap_or_default()
+        .map_or_default(|output| String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
 fn runs_container_client(properties: &str) -> bool {

@@ -62,7 +62,7 @@ fn main() -> ExitCode {
     }
     let args: Vec<String> = std::env::args().skip(1).collect();
     if args.first().is_some_and(|arg| arg == WORKER) {
-        return worker(args.get(1).map(String::as_str).unwrap_or_default());
+        return worker(args.get(1).map_or_default(String::as_str));
     }
     if std::env::var_os(CANARY).is_none() {
         // Start again with a variable that no task may inherit.

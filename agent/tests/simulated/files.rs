@@ -98,7 +98,7 @@ impl SimulatedFiles {
     pub fn targets(&self, task: &TaskId) -> Vec<String> {
         let store = self.store();
         let current = store.current.get(task).and_then(|set| store.sets.get(&(task.clone(), set.clone())));
-        current.map(|set| set.keys().map(ToString::to_string).collect()).unwrap_or_default()
+        current.map_or_default(|set| set.keys().map(ToString::to_string).collect())
     }
 
     /// Reads the file that a task finds at `target` now.

@@ -73,7 +73,7 @@ pub fn engine_with_docker_functions(budget: &Budget) -> Template {
     Template::new("")
         .missing_key(gotmpl::MissingKey::Error)
         .func("json", |args| {
-            let value = args.first().map(to_json).unwrap_or_default();
+            let value = args.first().map_or_default(to_json);
             Ok(value.to_string().to_value())
         })
         .func("lower", |args| Ok(text_arg(args, 0)?.to_lowercase().to_value()))

@@ -124,7 +124,7 @@ pub fn describe(value: &[u8], now_ms: i64) -> String {
     let size = format::size(value.len() as u64);
     let lines_text = format::count(lines, "line");
     if let Some(ForeignCertificate { names, not_after_ms, .. }) = ForeignCertificate::from_value(value) {
-        let name = names.first().map(|name| format!(" for {name}")).unwrap_or_default();
+        let name = names.first().map_or_default(|name| format!(" for {name}"));
         let key = if has_key { " with its key" } else { "" };
         let verb = if not_after_ms > now_ms { "expires" } else { "expired" };
         return format!("certificate{name}{key}, {lines_text}, {verb} {}", time::relative(now_ms, not_after_ms));

@@ -83,9 +83,7 @@ fn lazy_boxed(connector: Connector) -> Channel {
 }
 
 fn connect_boxed(connector: Connector) -> BoxFuture<Channel, Error> {
-    Box::pin(async move {
-        endpoint().connect_with_connector(service_fn(move |_: Uri| connector())).await
-    })
+    Box::pin(async move { endpoint().connect_with_connector(service_fn(move |_: Uri| connector())).await })
 }
 
 /// Returns the settings for all channels. The URL is a placeholder that is never resolved, because the connector opens

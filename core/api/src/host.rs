@@ -234,7 +234,7 @@ mod tests {
         let host = Host::parse("wardroom://a.example,10.0.0.1:9,[::1],[fe80::1]:77/");
         let expected = ["a.example:2377", "10.0.0.1:9", "[::1]:2377", "[fe80::1]:77"];
         assert_eq!(host, Ok(Host::Managers(expected.map(str::to_owned).to_vec())));
-        let text = host.map(|host| host.to_string()).unwrap_or_default();
+        let text = host.map_or_default(|host| host.to_string());
         assert_eq!(text, "wardroom://a.example:2377,10.0.0.1:9,[::1]:2377,[fe80::1]:77");
         for wrong in [
             "wardroom://",

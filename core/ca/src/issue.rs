@@ -20,7 +20,7 @@ use crate::serial;
 /// would refuse a new certificate.
 pub const BACKDATE: Duration = Duration::from_secs(3600);
 /// The default lifetime of a node's certificate: 90 days.
-pub const NODE_LIFETIME: Duration = Duration::from_secs(90 * 24 * 3600);
+pub const NODE_LIFETIME: Duration = Duration::from_hours(90 * 24);
 const LIFETIME_MIN: Duration = Duration::from_secs(3600);
 
 /// The content of a certificate to issue.

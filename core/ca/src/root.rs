@@ -16,7 +16,7 @@ use crate::issue::{base_params, date_from_ms};
 use crate::key::{key_pair, new_key};
 
 /// How long a root certificate is valid: 20 years.
-pub(crate) const ROOT_LIFETIME: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
+pub(crate) const ROOT_LIFETIME: Duration = Duration::from_hours(20 * 365 * 24);
 /// The prefix of every root certificate's common name. The first digits of the root's key id follow it.
 const ROOT_NAME: &str = "wardroom-ca";
 const KEY_ID_DIGITS: usize = 16;

@@ -227,7 +227,7 @@ mod tests {
             (b"\x8c\x0d\x04\x09\x03\x02", "PGP"),
             (b"\0GITCRYPT\0\xfe\x01", "git-crypt"),
         ] {
-            let message = Placeholder::detect(value).map(|placeholder| placeholder.to_string()).unwrap_or_default();
+            let message = Placeholder::detect(value).map_or_default(|placeholder| placeholder.to_string());
             assert!(message.contains(word), "{}: {message}", value.escape_ascii());
         }
     }

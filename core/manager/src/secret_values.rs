@@ -62,7 +62,7 @@ pub(crate) fn set_expiry_command(
         return Ok(None);
     };
 
-    let names = certificate.as_ref().map(truncated_names).unwrap_or_default();
+    let names = certificate.as_ref().map_or_default(truncated_names);
     let expiry = ValueExpiry { at_ms, names };
     Ok(Some(Command::SetValueExpiry { secret: secret.clone(), version: version.id.clone(), expiry: Some(expiry) }))
 }

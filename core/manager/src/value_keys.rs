@@ -30,9 +30,7 @@ impl ValueKeys {
         }
         Self {
             texts,
-            private_key: decode_private_key(value.expose())
-                .map(|der| SecretBytes::new(der.to_vec()))
-                .unwrap_or_default(),
+            private_key: decode_private_key(value.expose()).map_or_default(|der| SecretBytes::new(der.to_vec())),
         }
     }
 

@@ -163,7 +163,7 @@ async fn call_action(
         .map_err(|_| format!("{} is not a valid address", sanitize(&endpoint)))?;
 
     let time = Timestamp::now().strftime("%Y%m%dT%H%M%SZ").to_string();
-    let host = uri.authority().map(ToString::to_string).unwrap_or_default();
+    let host = uri.authority().map_or_default(ToString::to_string);
     // The signature requires the headers to be sorted by name.
     let mut headers = vec![("content-type", CONTENT_TYPE), ("host", &host), ("x-amz-date", &time)];
     if !credentials.token.is_empty() {

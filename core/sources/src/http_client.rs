@@ -219,7 +219,7 @@ pub(crate) fn port_of(uri: &Uri, default: u16) -> Result<u16, SourceError> {
 
 /// The part of a URI between the scheme and the path, such as `vault:8200`.
 fn authority_of(uri: &Uri) -> &str {
-    uri.authority().map(http::uri::Authority::as_str).unwrap_or_default()
+    uri.authority().map_or_default(http::uri::Authority::as_str)
 }
 
 pub(crate) async fn connect(host: &str, port: u16) -> Result<TcpStream, SourceError> {

@@ -18,7 +18,7 @@ use zeroize::Zeroizing;
 use crate::{Definition, Key, Kind, SourceError, sanitize};
 
 /// A new CA is valid for ten years.
-const CA_LIFETIME: Duration = Duration::from_secs(10 * 365 * 86_400);
+const CA_LIFETIME: Duration = Duration::from_hours(10 * 365 * 24);
 /// Certificates are valid from this long before they are issued, because the clocks of other machines may be behind.
 const CLOCK_SKEW_ALLOWANCE: Duration = Duration::from_secs(3_600);
 
@@ -134,7 +134,7 @@ mod tests {
         let mut definition = Definition::new(Kind::Certificate);
         definition.set(Key::Certificate, create_service_ca("web").unwrap());
         let root = definition.ca_certificate().unwrap();
-        let day = Duration::from_secs(86_400);
+        let day = Duration::from_hours(24);
         let issued_pem = issue(&definition, "db.example.org, 10.0.0.5", day).unwrap();
         let chain: Vec<_> = CertificateDer::pem_slice_iter(issued_pem.expose()).collect::<Result<_, _>>().unwrap();
         assert_eq!(chain.len(), 2);

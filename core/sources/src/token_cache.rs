@@ -12,7 +12,7 @@ use zeroize::Zeroizing;
 use crate::Definition;
 
 /// The longest lifetime that is assumed for a token. A server can state one that the clock cannot represent.
-const LIFETIME_MAX: Duration = Duration::from_secs(365 * 24 * 3600);
+const LIFETIME_MAX: Duration = Duration::from_hours(365 * 24);
 
 pub(crate) type Token = Zeroizing<String>;
 

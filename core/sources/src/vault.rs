@@ -27,7 +27,7 @@ const TOKEN_CHECK_INTERVAL: Duration = Duration::from_secs(300);
 /// token makes wardroom log in again and get one that has the policy.
 const DENIED_TOKEN_LIFETIME: Duration = Duration::from_secs(3_600);
 /// If a token cannot be renewed, the operator is warned this long before it expires.
-const EXPIRY_WARNING_PERIOD: Duration = Duration::from_secs(7 * 86_400);
+const EXPIRY_WARNING_PERIOD: Duration = Duration::from_hours(7 * 24);
 
 /// The envelope around the payload of most responses.
 #[derive(Deserialize)]

@@ -28,7 +28,7 @@ const KEY_BASE64: GeneralPurpose = GeneralPurpose::new(
     GeneralPurposeConfig::new().with_decode_padding_mode(DecodePaddingMode::Indifferent),
 );
 /// The longest delay that a receiver can ask for with a `Retry-After` header.
-const RETRY_AFTER_MAX: Duration = Duration::from_secs(900);
+const RETRY_AFTER_MAX: Duration = Duration::from_mins(15);
 /// The longest response body that an error message quotes.
 const QUOTED_BYTES_MAX: usize = 200;
 /// If a receiver's response contains this many consecutive bytes of the webhook's URL path or credentials, the response
@@ -146,7 +146,7 @@ fn describe_redirect(headers: &HeaderMap) -> String {
         Some(location) => Uri::try_from(location.as_bytes()).unwrap_or_default(),
         None => Uri::default(),
     };
-    let scheme = target.scheme_str().map(|scheme| format!("{scheme}://")).unwrap_or_default();
+    let scheme = target.scheme_str().map_or_default(|scheme| format!("{scheme}://"));
     let host = target.host().unwrap_or("another path");
     format!(", a redirect to {scheme}{host}; use that address")
 }

@@ -89,7 +89,7 @@ pub fn unreachable_without(view: &ClusterView, secret: &Secret) -> Vec<String> {
     if index == 0 || !Capabilities::of(view).destroys_revoked_values {
         return Vec::new();
     }
-    let followers = view.leader().map(|leader| leader.followers.as_slice()).unwrap_or_default();
+    let followers = view.leader().map_or_default(|leader| leader.followers.as_slice());
     let has_entry = |id: &String| {
         followers.iter().any(|follower| follower.node_id == *id && follower.matched >= index)
             || view.managers.get(id).is_some_and(|status| status.last_index >= index)

@@ -460,7 +460,7 @@ impl SecretIndex {
 
     /// Counts the files of one secret on all nodes.
     pub fn files_of_secret(&self, secret_id: &str) -> FileCounts {
-        self.entries.get(secret_id).map(|entry| entry.files).unwrap_or_default()
+        self.entries.get(secret_id).map_or_default(|entry| entry.files)
     }
 
     /// Counts the files of one secret on one node.

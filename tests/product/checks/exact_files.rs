@@ -62,7 +62,7 @@ fn check_replaced_files(world: &World, running: &RunningTask<'_>) -> Verdict {
 /// may have an old version, but not a revoked one.
 fn check_granted(world: &World, file: &File) -> Verdict {
     let task = world.machines.tasks.iter().find(|(_, directory)| file.path.starts_with(&directory.path));
-    let ids = task.map(|(id, _)| secrets_of(world, id)).unwrap_or_default();
+    let ids = task.map_or_default(|(id, _)| secrets_of(world, id));
     let secrets = ids.into_iter().filter_map(|id| world.intent.view.secrets.get(id));
     let allowed: BTreeSet<&str> = secrets.flat_map(|secret| world.intent.stored_markers(secret)).collect();
     match markers(&file.text).find(|marker| !allowed.contains(marker)) {

@@ -108,7 +108,7 @@ fn is_left_behind(labels: &BTreeMap<String, String>, this_run: &Labels, is_aband
 
 /// The value of a label, or an empty string if it is missing.
 fn label<'a>(labels: &'a BTreeMap<String, String>, name: &str) -> &'a str {
-    labels.get(name).map(String::as_str).unwrap_or_default()
+    labels.get(name).map_or_default(String::as_str)
 }
 
 #[cfg(test)]

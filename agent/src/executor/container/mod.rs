@@ -175,7 +175,7 @@ impl Executor for Containers {
         {
             return engine_facts(&info);
         }
-        self.info.get().map(engine_facts).unwrap_or_default()
+        self.info.get().map_or_default(engine_facts)
     }
 
     async fn connect_swarm(&self, job: &Job) -> Result<SwarmSync, ExecutorError> {

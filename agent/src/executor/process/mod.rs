@@ -155,7 +155,7 @@ impl Executor for Processes {
     }
 
     async fn start(&self, job: &Job, _absolute_paths: &[String]) -> Result<Box<dyn Running>, ExecutorError> {
-        let command = job.run.command.first().map(String::as_str).unwrap_or_default();
+        let command = job.run.command.first().map_or_default(String::as_str);
         self.try_start(job).await.map_err(|source| ExecutorError::Start {
             command: command.to_owned(),
             source,

@@ -137,7 +137,7 @@ pub async fn wait(
     let mut watch = Watch::default();
     watch.wait(change, index, command, session, |_, verdict| show_progress(verdict, session)).await?;
     let Watch { live, has_stalled, .. } = watch;
-    let mut view = live.map(LiveView::into_view).unwrap_or_default();
+    let mut view = live.map_or_default(LiveView::into_view);
     // The audit records don't affect progress, so they are only read for the final verdict.
     let records = if verdict::needs_records(change, &view) {
         read_history(&mut view, session).await.map_err(|error| error.message)

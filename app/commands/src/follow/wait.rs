@@ -17,7 +17,7 @@ pub const DEADLINE: Duration = crate::verdict::DEFAULT_STALL_TIMEOUT;
 /// How long a lost connection may take to return, for example while a manager restarts.
 const RECONNECT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Stands for a longer timeout, which could overflow the clock.
-const TIMEOUT_MAX: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+const TIMEOUT_MAX: Duration = Duration::from_hours(365 * 24);
 /// The time that we allow, after a reconnect, for the events that we missed to arrive.
 const CATCH_UP_TIME: Duration = Duration::from_secs(1);
 

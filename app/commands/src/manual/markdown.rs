@@ -235,7 +235,7 @@ impl Renderer {
             for line_index in 0..height {
                 let mut line = String::new();
                 for (cell_lines, column_width) in cells.iter().zip(&widths) {
-                    let text = cell_lines.get(line_index).map(String::as_str).unwrap_or_default();
+                    let text = cell_lines.get(line_index).map_or_default(String::as_str);
                     line += &" ".repeat(GAP);
                     line += text;
                     line += &" ".repeat(column_width.saturating_sub(width(text)));

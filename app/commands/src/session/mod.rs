@@ -460,7 +460,7 @@ fn noun(kind: Kind) -> &'static str {
 }
 
 fn id_and_name(object: v1::Object) -> (String, String) {
-    let id = object.key().map(|key| key.id).unwrap_or_default();
+    let id = object.key().map_or_default(|key| key.id);
     (id, object_name(object).unwrap_or_default())
 }
 

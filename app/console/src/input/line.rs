@@ -28,7 +28,7 @@ impl LineInput {
     }
 
     pub fn text(&self) -> &str {
-        self.area.lines().first().map(String::as_str).unwrap_or_default()
+        self.area.lines().first().map_or_default(String::as_str)
     }
 
     /// The text, split at the cursor.

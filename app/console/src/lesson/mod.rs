@@ -82,7 +82,7 @@ pub(crate) fn table(finished: &BTreeSet<String>) -> Table {
     let mut table = Table::new(&["LESSON", "TITLE", "MINUTES", "PROGRESS"]);
     for (index, (name, _)) in LESSONS.iter().enumerate() {
         let lesson = read_built_in(index);
-        let minutes = lesson.minutes.map(|minutes| minutes.to_string()).unwrap_or_default();
+        let minutes = lesson.minutes.map_or_default(|minutes| minutes.to_string());
         let progress = if finished.contains(*name) { "finished" } else { "" };
         table.row([(index + 1).to_string().as_str(), &lesson.title, &minutes, progress]);
     }

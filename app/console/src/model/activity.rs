@@ -187,7 +187,7 @@ impl Activity {
     }
 
     pub fn active_tasks<'a>(&'a self, view: &'a ClusterView, node_id: &str) -> impl Iterator<Item = &'a Task> {
-        let task_ids = self.active_tasks.get(node_id).map(Vec::as_slice).unwrap_or_default();
+        let task_ids = self.active_tasks.get(node_id).map_or_default(Vec::as_slice);
         task_ids.iter().filter_map(|id| view.tasks.get(id))
     }
 

@@ -221,7 +221,7 @@ impl OperationPage {
         if !self.needs_name_confirmation() || is_focus_in_form {
             return None;
         }
-        Some(self.plan.as_ref().map(CombinedPlan::confirmation_name).unwrap_or_default())
+        Some(self.plan.as_ref().map_or_default(CombinedPlan::confirmation_name))
     }
 
     /// Whether the next `esc` only shows a warning, because leaving the page would discard typed input.

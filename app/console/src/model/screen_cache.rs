@@ -100,7 +100,7 @@ pub enum Presence {
 impl Environments {
     /// The name of the environment with which the others are compared.
     pub fn reference(&self) -> &str {
-        self.names.first().map(String::as_str).unwrap_or_default()
+        self.names.first().map_or_default(String::as_str)
     }
 
     /// Returns the state of the variable in this environment. An unset variable counts as missing if the reference

@@ -108,7 +108,7 @@ impl Entry {
             has_labels: !secret.labels.is_empty(),
             is_granted: !states.granted_service_names(&secret.id).is_empty(),
             version: secret.current,
-            size: current_version.map(|version| version.size).unwrap_or_default(),
+            size: current_version.map_or_default(|version| version.size),
             version_key_count: keys::data_key_count(secret),
             origin: Origin::of(secret),
             due: due::secret_due_date(secret),

@@ -12,8 +12,8 @@ use crate::model::{Model, ScreenId, TABS};
 /// Collects the state of the cluster and of the console that an interactive lesson can test or quote.
 pub fn fact_source(model: &Model) -> FactSource<'_> {
     let selected = selection::name(model).unwrap_or_default();
-    let service = selection::service(model).map(format::service_name).unwrap_or_default();
-    let secret = selection::secret(model).map(|secret| secret.name.as_str()).unwrap_or_default();
+    let service = selection::service(model).map_or_default(format::service_name);
+    let secret = selection::secret(model).map_or_default(|secret| secret.name.as_str());
     FactSource {
         view: &model.cluster,
         states: &model.states,
@@ -57,7 +57,7 @@ fn screen_name(model: &Model) -> String {
 }
 
 fn service_name<'a>(view: &'a ClusterView, id: &str) -> &'a str {
-    view.services.get(id).map(format::service_name).unwrap_or_default()
+    view.services.get(id).map_or_default(format::service_name)
 }
 
 /// Returns a text of a lesson, with each placeholder replaced by the current value that it stands for.

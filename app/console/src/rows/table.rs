@@ -249,7 +249,7 @@ impl<'a> Table<'a> {
 
     /// Returns the plain text of one cell, or an empty string if there is no such cell.
     pub fn cell_text(&self, key: &str, column: usize) -> String {
-        self.cell(key, column).map(|cell| cell.text.to_plain_string()).unwrap_or_default()
+        self.cell(key, column).map_or_default(|cell| cell.text.to_plain_string())
     }
 
     pub fn sort_key(&self, key: &str, column: usize) -> SortKey {

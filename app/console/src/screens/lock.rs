@@ -139,7 +139,7 @@ fn progress_lines(model: &Model, locked: &UnlockScreen) -> Vec<Text> {
         lines.push(labelled("Shares", progress));
     }
 
-    let wrong_key_count = locked.status.as_ref().map(|status| status.wrong).unwrap_or_default();
+    let wrong_key_count = locked.status.as_ref().map_or_default(|status| status.wrong);
     let must_wait = locked.retry_at_ms > model.now_ms;
     if wrong_key_count > 0 || must_wait {
         // Round up to the next full second.

@@ -254,7 +254,7 @@ impl<'a> Output<'a> {
 
     /// Returns the text of a log line, split into one part for each screen line that it takes up.
     fn text_parts(&self, key: &str) -> Vec<&'a str> {
-        let text = self.line(key).map(|line| line.text.as_str()).unwrap_or_default();
+        let text = self.line(key).map_or_default(|line| line.text.as_str());
         if self.logs.wraps {
             wrap_line(text, width_from(self.area, self.text_x).into())
         } else {

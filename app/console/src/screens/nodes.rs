@@ -56,7 +56,7 @@ fn summary(model: &Model, node: &Node) -> Details {
     };
     let mut fields = vec![
         ("state", status_text(model, node) + dim(since)),
-        ("why", warning(unreachable_reason.map(String::as_str).unwrap_or_default())),
+        ("why", warning(unreachable_reason.map_or_default(String::as_str))),
         ("joined", date_and_age(model, node.created_at_ms)),
     ];
 

@@ -92,7 +92,7 @@ fn key_hint(offer: &Offer) -> Option<Text> {
 
 /// The key, the label and the help text of an action. The label is bold if the action changes something.
 fn menu_cells(offer: &Offer) -> Vec<Text> {
-    let key_name = offer.keys.first().map(|first_key| first_key.name()).unwrap_or_default();
+    let key_name = offer.keys.first().map_or_default(|first_key| first_key.name());
     let label = if offer.binding.writes { strong(offer.binding.label) } else { plain(offer.binding.label) };
     vec![key(key_name), label, dim(offer.binding.help)]
 }

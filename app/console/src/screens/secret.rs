@@ -64,7 +64,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let copy_count = model.cluster.unconfirmed_copies.owned_by(id).count()
         + Copies::find_for_all_versions(&model.cluster, secret).suspect_machines.len();
     let versions_height = list::full_height(model, ListId::Versions);
-    let rotation_height = rotation.map(|rotation| rotation_height(rotation, is_spacious)).unwrap_or_default();
+    let rotation_height = rotation.map_or_default(|rotation| rotation_height(rotation, is_spacious));
     let copies_height = if copy_count == 0 { 0 } else { table_height(copy_count.min(MAX_COPIES)) };
     let [versions_area, readers_area, rotation_area, copies_area, mut history_area] = split_by_heights(
         area,

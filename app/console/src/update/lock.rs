@@ -199,7 +199,7 @@ pub fn on_response(model: &mut Model, response: Result<Response, CallError>) {
 /// `status` is what the manager has reported after the attempt.
 fn describe_accepted_attempt(screen: &mut UnlockScreen, status: &LockStatus) {
     // A status lists the managers that are locked.
-    let previously_locked = screen.status.as_ref().map(|previous| previous.managers.len()).unwrap_or_default();
+    let previously_locked = screen.status.as_ref().map_or_default(|previous| previous.managers.len());
     let still_locked = status.managers.len();
     let text = if !status.locked || still_locked == 0 {
         "unlocked: loading the log".to_owned()

@@ -15,7 +15,7 @@ pub fn handle_movement(model: &mut Model, action: Action) -> bool {
     refresh_machine_tasks(model);
 
     let tasks = model.list(ListId::MachineTasks);
-    let task_count = tasks.map(|tasks| tasks.keys.len()).unwrap_or_default();
+    let task_count = tasks.map_or_default(|tasks| tasks.keys.len());
     let task_position = tasks.and_then(List::position);
     let is_at_first_task = task_position.is_none_or(|position| position == 0);
     let is_at_last_task = task_position.is_none_or(|position| position + 1 == task_count);

@@ -262,7 +262,7 @@ fn inspect_selection(model: &Model) -> Option<Value> {
         return Some(inspect::service::service(service));
     }
     let node = selection::current(model).node?;
-    let leader_id = view.leader().map(|leader| leader.node_id.as_str()).unwrap_or_default();
+    let leader_id = view.leader().map_or_default(|leader| leader.node_id.as_str());
     Some(inspect::node(node, leader_id))
 }
 

@@ -25,7 +25,7 @@ pub fn first_panic() -> impl Future<Output = String> {
         }
         sender.send_modify(|first_location| {
             if first_location.is_none() {
-                *first_location = Some(panic.location().map(ToString::to_string).unwrap_or_default());
+                *first_location = Some(panic.location().map_or_default(ToString::to_string));
             }
         });
     }));

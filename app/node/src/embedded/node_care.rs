@@ -52,12 +52,17 @@ pub async fn propose(router: &ControlRouter, command: Command) -> Result<(), Rep
 /// After a crash during a change of the unlock key, a manager may need an older key than the one that the user entered.
 /// This waits for such a key to appear in the replicated state of a running manager, and tries each key once.
 pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &LockedManagers) -> Infallible {
+    try_stored_keys(router, locks).await;
+    pending().await
+}
+
+async fn try_stored_keys(router: &ControlRouter, locks: &LockedManagers) {
     let mut untried_epochs = locks.needed_epochs();
     if untried_epochs.is_empty() {
-        return pending().await;
+        return;
     }
     // Any running manager will do, because they all replicate the same state.
-    let Some(manager) = router.managers().pop() else { return pending().await };
+    let Some(manager) = router.managers().pop() else { return };
 
     let mut state_changes = manager.replica().subscribe_index();
     loop {
@@ -69,7 +74,7 @@ pub async fn unlock_with_stored_keys(router: &ControlRouter, locks: &LockedManag
             }
         }
         if state_changes.changed().await.is_err() {
-            return pending().await;
+            return;
         }
     }
 }

@@ -180,7 +180,7 @@ fn service_actor(service: &Service) -> Option<Actor> {
         return None;
     }
 
-    let image = spec.run.as_ref().map(|run| run.image.clone()).unwrap_or_default();
+    let image = spec.run.as_ref().map_or_default(|run| run.image.clone());
     let mut settings = BTreeMap::from([("image", image)]);
     if !spec.global {
         settings.insert("replicas", spec.replicas.to_string());

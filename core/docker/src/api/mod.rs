@@ -252,7 +252,7 @@ fn may_carry_secret<B>(request: &Request<B>) -> bool {
 async fn read_request(request: Request<Incoming>) -> Result<ApiRequest, ErrorResponse> {
     let (parts, body) = request.into_parts();
     let mut path = decode_path(parts.uri.path());
-    let mut uri = parts.uri.path_and_query().map(ToString::to_string).unwrap_or_default();
+    let mut uri = parts.uri.path_and_query().map_or_default(ToString::to_string);
     let mut minor_version = parse_minor_version(API_VERSION).unwrap_or_default();
     if let Some(first_segment) = path.first()
         && let Some(version) = first_segment.strip_prefix('v')

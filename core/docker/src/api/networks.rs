@@ -72,7 +72,7 @@ fn collect_networks(services: Vec<Service>, created_networks: Vec<ClusterNetwork
             networks.entry(name).or_default();
         }
 
-        let network_uses = run.options.map(|options| options.networks).unwrap_or_default();
+        let network_uses = run.options.map_or_default(|options| options.networks);
         for NetworkUse { name, own: definition, .. } in network_uses {
             let Some(mut definition) = definition else { continue };
             // `docker stack deploy` finds the networks of a stack by this label.
@@ -204,7 +204,7 @@ fn passes_filters(name: &str, network: Option<&ClusterNetwork>, filters: &Filter
         && filters.passes("driver", |value| value == driver(name, network))
         && filters.passes("scope", |value| value == scope(network))
         && filters.passes("type", |value| value == kind)
-        && filters.passes_labels("label", &settings.map(|settings| settings.labels.clone()).unwrap_or_default())
+        && filters.passes_labels("label", &settings.map_or_default(|settings| settings.labels.clone()))
 }
 
 /// Parses the body of a request that creates a network. The result has two drivers: `driver` is the one that the client
@@ -258,8 +258,7 @@ pub(super) async fn set_networks(
     client: &Client,
 ) -> Result<(), ErrorResponse> {
     let attachments = spec.networks();
-    let old_network_options =
-        run.options.as_mut().map(|options| std::mem::take(&mut options.networks)).unwrap_or_default();
+    let old_network_options = run.options.as_mut().map_or_default(|options| std::mem::take(&mut options.networks));
     run.networks.clear();
     if attachments.is_empty() {
         return Ok(());

@@ -219,14 +219,14 @@ fn keep_run_settings(run: &mut RunSpec, old_run: &RunSpec) {
     run.executor = old_run.executor;
     for mount in &mut run.mounts {
         let old_mount = old_run.mounts.iter().find(|old| old.source == mount.source && old.target == mount.target);
-        mount.relabel = old_mount.map(|old| old.relabel.clone()).unwrap_or_default();
+        mount.relabel = old_mount.map_or_default(|old| old.relabel.clone());
     }
     for port in &mut run.ports {
         let old_port = old_run
             .ports
             .iter()
             .find(|old| old.published == port.published && old.target == port.target && old.protocol == port.protocol);
-        port.address = old_port.map(|old| old.address.clone()).unwrap_or_default();
+        port.address = old_port.map_or_default(|old| old.address.clone());
         // Earlier releases did not store `on_host`, so the stored value may differ from what the client has always
         // sent. Keep the stored value, or else deploying an unchanged stack would restart its tasks.
         if let Some(old_port) = old_port {
@@ -353,7 +353,7 @@ mod tests {
     fn unsupported_mount_settings_are_refused() {
         let mount = |fields: Value| {
             let spec = json!({ "TaskTemplate": { "ContainerSpec": { "Mounts": [fields] } } });
-            check_supported(&spec).err().map(|error| error.message).unwrap_or_default()
+            check_supported(&spec).err().map_or_default(|error| error.message)
         };
         assert_eq!(mount(json!({ "Type": "volume", "Consistency": "default" })), "");
         assert!(mount(json!({ "Type": "volume", "VolumeOptions": { "Subpath": "x" } })).contains("Subpath"));

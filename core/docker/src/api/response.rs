@@ -128,7 +128,7 @@ pub(super) struct TaskCounts {
 /// Returns Docker's JSON for a service. `spec_json` converts its specs, with or without the defaults.
 pub(super) fn service(service: &Service, spec_json: SpecJson, task_counts: Option<TaskCounts>) -> Value {
     let metadata = metadata(service.created_at_ms, service.updated_at_ms, *service_version_indexes(service).start());
-    let spec = service.spec.as_ref().map(spec_json).unwrap_or_default();
+    let spec = service.spec.as_ref().map_or_default(spec_json);
     let endpoint = spec["EndpointSpec"].clone();
     let ports = endpoint["Ports"].clone();
     let mut object = merge(metadata, json!({ "ID": service.id, "Spec": spec, "Endpoint": { "Spec": endpoint } }));

@@ -133,7 +133,7 @@ async fn caller_team_patterns(client: &Client) -> Result<Option<Vec<String>>, Er
     }
 
     let operator = view.caller.and_then(|caller| view.operators.remove(&caller.operator_id)).unwrap_or_default();
-    let teams = view.teams.map(|list| list.teams).unwrap_or_default();
+    let teams = view.teams.map_or_default(|list| list.teams);
     let team = teams.into_iter().find(|team| team.name == operator.team);
     Ok(team.map(|team| team.patterns))
 }

@@ -39,7 +39,7 @@ pub(super) async fn handle(request: &ApiRequest, subpath: &[&str], client: &Clie
     };
 
     let service = get_one::<v1::Service>(client, reference).await?;
-    let name = service.spec.as_ref().map(|spec| spec.name.as_str()).unwrap_or_default();
+    let name = service.spec.as_ref().map_or_default(|spec| spec.name.as_str());
     refuse_short_id_prefix(request, reference, "service", [&service.id, name])?;
     match (request.method.as_str(), action) {
         ("GET", []) => ok(&response::service(&service, requested_spec_json(request), None)),

@@ -175,7 +175,7 @@ async fn inspect(client: &Client) -> ApiResult {
 /// A new key takes effect only after that confirmation, and Docker's API has no separate request for it.
 async fn unlock_key(client: &Client) -> ApiResult {
     let response = client.call(v1::GetUnlockKeyRequest::default()).await?;
-    let key = response.key.map(|key| String::from_utf8_lossy(&key.bytes).into_owned()).unwrap_or_default();
+    let key = response.key.map_or_default(|key| String::from_utf8_lossy(&key.bytes).into_owned());
     let key_info = get_cluster(client).await?.keys.unwrap_or_default();
     let is_unconfirmed = key_info.unlock_key_kept_at_ms == 0;
     if !key.is_empty() && is_unconfirmed {
@@ -265,7 +265,7 @@ pub(super) async fn info(client: &Client) -> ApiResult {
         Ok(status) => manager_info(&status.answered_by, client).await?,
         Err(error) => non_manager_info(&error, client).await,
     };
-    let cpu_count = std::thread::available_parallelism().map(std::num::NonZero::get).unwrap_or_default();
+    let cpu_count = std::thread::available_parallelism().map_or_default(std::num::NonZero::get);
     let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
     ok(&json!({
         "ID": swarm["NodeID"], "Name": hostname, "ServerVersion": env!("CARGO_PKG_VERSION"), "OSType": "linux",

@@ -63,7 +63,7 @@ fn passes_filters(task: &v1::Task, services: &[v1::Service], nodes: &[v1::Node],
         None => ("", &BTreeMap::new()),
     };
     let node = nodes.iter().find(|node| node.id == task.node_id);
-    let hostname = node.map(|node| node.hostname.as_str()).unwrap_or_default();
+    let hostname = node.map_or_default(|node| node.hostname.as_str());
     let desired_state = response::desired_state(task, spec);
 
     filters.passes("id", |prefix| task.id.starts_with(prefix))

@@ -105,12 +105,12 @@ impl ServiceSpec {
     /// the waits that the spec asks for: the update's delay and monitor time, the stop grace period, and the start
     /// period of the health check.
     pub(crate) fn longest_pause_ms(&self) -> u64 {
-        let update_ms = self.update_config.as_ref().map(UpdateConfig::longest_pause_ms).unwrap_or_default();
-        let rollback_ms = self.rollback_config.as_ref().map(UpdateConfig::longest_pause_ms).unwrap_or_default();
+        let update_ms = self.update_config.as_ref().map_or_default(UpdateConfig::longest_pause_ms);
+        let rollback_ms = self.rollback_config.as_ref().map_or_default(UpdateConfig::longest_pause_ms);
 
         let container = &self.task_template.container_spec;
         let stop_ms = container.stop_grace_period.as_ms();
-        let start_ms = container.healthcheck.as_ref().map(|check| check.start_period.as_ms()).unwrap_or_default();
+        let start_ms = container.healthcheck.as_ref().map_or_default(|check| check.start_period.as_ms());
         update_ms.max(rollback_ms).saturating_add(stop_ms).saturating_add(start_ms)
     }
 

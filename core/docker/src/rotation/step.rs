@@ -321,5 +321,5 @@ fn move_or_wait(obstacle: Option<Obstacle>) -> Step {
 
 /// Returns Docker's error message for the last of the tasks, or an empty string if there are none.
 fn last_error(tasks: &[&Task]) -> String {
-    tasks.last().map(|task| task.status.error.clone()).unwrap_or_default()
+    tasks.last().map_or_default(|task| task.status.error.clone())
 }

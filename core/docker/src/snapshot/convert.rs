@@ -308,7 +308,7 @@ fn convert_node(node: &objects::Node, swarm: &objects::Swarm) -> Node {
 /// Returns the status of each manager. Docker's API shows only which one is the leader, and which ones are reachable.
 pub(super) fn managers(nodes: &[objects::Node]) -> Vec<Result<ManagerStatus, ManagerLost>> {
     let leader = nodes.iter().find(|node| node.manager_status.as_ref().is_some_and(|status| status.leader));
-    let leader_id = leader.map(|node| node.id.as_str()).unwrap_or_default();
+    let leader_id = leader.map_or_default(|node| node.id.as_str());
 
     let mut managers = Vec::new();
     for node in nodes {
@@ -333,8 +333,8 @@ pub(super) fn managers(nodes: &[objects::Node]) -> Vec<Result<ManagerStatus, Man
 fn convert_secret(docker: &EngineObjects, secret: &VersionedSecret) -> Secret {
     let current_number = secret.current_number();
     let current_spec = secret.current().map(|current| &current.docker.spec);
-    let templating: Templating = current_spec.map(|spec| json::read(&spec.templating)).unwrap_or_default();
-    let mut labels = secret.versions.last().map(|newest| newest.labels().clone()).unwrap_or_default();
+    let templating: Templating = current_spec.map_or_default(|spec| json::read(&spec.templating));
+    let mut labels = secret.versions.last().map_or_default(|newest| newest.labels().clone());
     labels.retain(|label, _| !is_internal_label(label));
 
     let versions = secret.versions.iter().map(|version| Version {
@@ -348,7 +348,7 @@ fn convert_secret(docker: &EngineObjects, secret: &VersionedSecret) -> Secret {
         name: secret.name.clone(),
         labels,
         template_driver: templating.name,
-        driver: current_spec.map(|spec| spec.driver.name.clone()).unwrap_or_default(),
+        driver: current_spec.map_or_default(|spec| spec.driver.name.clone()),
         current: current_number,
         is_synced: secret.owner().is_some(),
         versions: versions.collect(),
@@ -378,7 +378,7 @@ fn convert_version(version: &versions::Version, current_number: u32) -> Version 
         state: state.into(),
         created_at_ms,
         state_since_ms: created_at_ms,
-        created_by: version.journal.as_ref().map(|journal| journal.started_by.clone()).unwrap_or_default(),
+        created_by: version.journal.as_ref().map_or_default(|journal| journal.started_by.clone()),
         ..Version::default()
     }
 }

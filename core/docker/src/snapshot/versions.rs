@@ -119,7 +119,7 @@ impl VersionedSecret {
 
     /// Returns the number of the current version, or 0 if there is none.
     pub(crate) fn current_number(&self) -> u32 {
-        self.current().map(|current| current.number).unwrap_or_default()
+        self.current().map_or_default(|current| current.number)
     }
 
     /// Returns the newest stored version whose rotation was not rolled back, even if it is revoked.

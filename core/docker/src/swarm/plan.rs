@@ -54,7 +54,7 @@ pub(crate) fn services_using<'a>(snapshot: &'a SwarmSnapshot, version_ids: &[Str
 /// Returns the services that a rotation of the secret changes. That includes services that have returned to an earlier
 /// version through a rollback or a `docker stack deploy`.
 pub(crate) fn rotated_services(docker: &EngineObjects, secret: &VersionedSecret) -> Vec<RotatedService> {
-    let from_number = secret.latest().map(|latest| latest.number).unwrap_or_default();
+    let from_number = secret.latest().map_or_default(|latest| latest.number);
     // The new version does not exist yet.
     let mut services = Vec::new();
     for service in &docker.services {
@@ -196,7 +196,7 @@ pub(crate) fn first_free_version(docker: &EngineObjects, secret: &VersionedSecre
 /// `erases_old` says whether the rotation deletes the old version at its end.
 pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, erases_old: bool) -> PlannedChange {
     let docker = &snapshot.docker;
-    let from_number = secret.latest().map(|latest| latest.number).unwrap_or_default();
+    let from_number = secret.latest().map_or_default(|latest| latest.number);
     let erased = if erases_old { erase::old_versions(docker, secret, from_number) } else { Vec::new() };
     let base_name = display_name(&secret.name);
     let is_base = |version: &Version| version.docker.spec.name == base_name;

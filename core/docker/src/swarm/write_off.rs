@@ -27,7 +27,7 @@ impl Swarm {
         let snapshot = self.snapshot().await?;
         // The secret may have been deleted by now, so a failed lookup is not an error. Its copies are then matched by
         // the secret name that was recorded with them.
-        let secret_id = snapshot.secret(reference).map(|secret| secret.id).unwrap_or_default();
+        let secret_id = snapshot.secret(reference).map_or_default(|secret| secret.id);
         let mut copies = snapshot.docker.lost_copies.clone();
         copies.retain(|copy| {
             let matches_secret = copy.secret_id == secret_id || is_empty_or_same_name(reference, &copy.secret_name);

@@ -93,7 +93,7 @@ pub(super) fn check(
         Some(other) if other != *owner => Err(Refusal::Owned { name: file.name.clone(), owner: other }),
         None if !may_take_over => {
             let noun = if is_config { "config" } else { "secret" };
-            let secret_id = file.values.first().map(|value| value.secret_id.clone()).unwrap_or_default();
+            let secret_id = file.values.first().map_or_default(|value| value.secret_id.clone());
             Err(Refusal::Exists { noun, name: name.to_owned(), secret_id, service: owner.service.clone() })
         }
         // The secret is this service's own, or it has no owner and may be taken over.

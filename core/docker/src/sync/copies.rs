@@ -226,7 +226,7 @@ impl Copies {
     /// Returns which of the wardroom cluster's values a Docker secret or config contains. The result is empty if its
     /// content did not come from the cluster.
     pub(super) fn values_of(&self, version: &Version) -> &[ValueId] {
-        self.values_by_docker_id.get(&version.docker.id).map(Vec::as_slice).unwrap_or_default()
+        self.values_by_docker_id.get(&version.docker.id).map_or_default(Vec::as_slice)
     }
 
     /// Whether the version contains a value that the cluster has revoked.

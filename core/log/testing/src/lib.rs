@@ -292,7 +292,7 @@ impl MemDisk {
         let inner = self.inner();
         let mut files = Vec::new();
         for (path, inode) in &inner.names {
-            let content = inner.inodes.get(inode).map(|file| file.content.clone()).unwrap_or_default();
+            let content = inner.inodes.get(inode).map_or_default(|file| file.content.clone());
             files.push((path.clone(), content));
         }
         files

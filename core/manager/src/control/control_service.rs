@@ -163,7 +163,7 @@ impl Control for ControlHandler {
         let mut status = v1::StatusResponse {
             index: context.replica.index(),
             answered_by: context.config.node_id.clone(),
-            leader: context.leadership.borrow().leader.clone().map(|peer| peer.node_id).unwrap_or_default(),
+            leader: context.leadership.borrow().leader.clone().map_or_default(|peer| peer.node_id),
             clocks_ms: context.replica.read(|state| context.time.clocks_ms(state, Instant::now())),
             // Tells clients that this manager has the `Rehearse` call for dry runs.
             rehearses: true,

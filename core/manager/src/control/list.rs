@@ -195,9 +195,9 @@ fn entries_after<'a, K: Ord, V>(
 fn page_cursor(object: &v1::Object) -> String {
     match &object.kind {
         Some(Body::Secret(secret)) => secret.name.to_lowercase(),
-        Some(Body::Service(service)) => service.spec.as_ref().map(|spec| spec.name.to_lowercase()).unwrap_or_default(),
+        Some(Body::Service(service)) => service.spec.as_ref().map_or_default(|spec| spec.name.to_lowercase()),
         Some(Body::Operator(operator)) => operator.name.to_lowercase(),
-        _ => object.key().map(|key| key.id).unwrap_or_default(),
+        _ => object.key().map_or_default(|key| key.id),
     }
 }
 

@@ -125,14 +125,14 @@ fn task_assignment(state: &State, task: &Task) -> v1::TaskAssignment {
         files: task.files.iter().map(|file| wire::secret_file_to_proto(state, file)).collect(),
         run: service.and_then(|service| service.run_spec_of(task.generation)).map(wire::run_spec_to_proto),
         registry_credentials: Vec::new(), // filled in when the message is encrypted
-        service_name: spec.map(|spec| spec.name.clone()).unwrap_or_default(),
-        service_labels: spec.map(|spec| spec.labels.clone()).unwrap_or_default(),
+        service_name: spec.map_or_default(|spec| spec.name.clone()),
+        service_labels: spec.map_or_default(|spec| spec.labels.clone()),
         slot: task.slot,
         withdrawn: withdrawn_files(state, task),
         monitor_ms: files_service.map_or(0, |spec| spec.update.monitor_ms),
         loses_revoked_file: files_service.is_some_and(|spec| spec.run.reload.is_some())
             && state.files_being_removed(task).any(|key| state.version_with_value(&key.secret, key.version).is_none()),
-        revoked_targets: files_service.map(|spec| state.revoked_targets(&task.service, spec)).unwrap_or_default(),
+        revoked_targets: files_service.map_or_default(|spec| state.revoked_targets(&task.service, spec)),
         swarm_values: match spec {
             Some(spec) if state.syncs_swarm(task) => wire::assigned_swarm_values(state, &spec.name),
             _ => Vec::new(),

@@ -124,7 +124,7 @@ fn build_message(state: &State, node: &NodeId, session_id: &str, own_address: &s
         heartbeat_ms: heartbeat_ms(state),
         managers: manager_addresses(state, own_address),
         desired_role: desired_role.into(),
-        roots_pem: cluster.map(roots_pem).unwrap_or_default(),
+        roots_pem: cluster.map_or_default(roots_pem),
         renew: is_from_old_root,
     })
 }

@@ -29,7 +29,7 @@ const DATA_INTERVAL: Duration = Duration::from_millis(20);
 const TERMS_REPORTED: usize = 16;
 /// How long a leader counts as confirmed by a quorum if it is the only voter. It is a quorum on its own, so this is
 /// practically forever.
-const ONLY_VOTER_CONFIRMED_FOR: Duration = Duration::from_secs(365 * 24 * 3600);
+const ONLY_VOTER_CONFIRMED_FOR: Duration = Duration::from_hours(365 * 24);
 /// How often the disk is checked. Nothing tells the manager when other programs use or free its space.
 const DISK_CHECK_INTERVAL: Duration = Duration::from_secs(5);
 /// A follower that has accepted no entries for this long is reported as stalled.
@@ -282,7 +282,7 @@ impl Reporter {
             role: raft_status.role.to_owned(),
             term: raft_status.term,
             voted_for: raft_status.node_id_of(raft_status.voted_for),
-            leader: raft_status.leader_peer().map(|peer| peer.node_id).unwrap_or_default(),
+            leader: raft_status.leader_peer().map_or_default(|peer| peer.node_id),
             first_index: raft_status.log_indexes.first,
             last_index: raft_status.log_indexes.last,
             committed: raft_status.log_indexes.committed,

@@ -218,7 +218,7 @@ async fn carry_out(context: &Context, change: &Change, view: &MembershipView) ->
 /// until it next renews its certificate.
 fn set_role_command(state: &State, node_id: &NodeId, role: Role) -> Command {
     let set_role = Command::SetRole { node: node_id.clone(), role, certificate: None };
-    let address = state.nodes().get(node_id).map(|node| node.address.clone()).unwrap_or_default();
+    let address = state.nodes().get(node_id).map_or_default(|node| node.address.clone());
     if role == Role::Manager || address.is_empty() || !state.supports(Feature::COMMAND_GROUPS) {
         return set_role;
     }

@@ -34,7 +34,7 @@ const TEST_TIMEOUT: Duration = Duration::from_secs(6);
 /// operator who removes it is waiting.
 const FAREWELL_TIMEOUT: Duration = Duration::from_secs(2);
 /// The longest sleep of a receiver's loop that has nothing to send.
-const IDLE_SLEEP: Duration = Duration::from_secs(86_400);
+const IDLE_SLEEP: Duration = Duration::from_hours(24);
 /// How often a receiver's loop tries again while it is blocked: either because alerts are suspended after a restore, or
 /// because the result of a delivery could not be recorded.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(5);

@@ -35,8 +35,8 @@ struct TrustState {
 impl TrustState {
     fn from_state(state: &State) -> Self {
         Self {
-            root_key_ids: state.cluster().map(root_key_ids).unwrap_or_default(),
-            roots_pem: state.cluster().map(roots_pem).unwrap_or_default(),
+            root_key_ids: state.cluster().map_or_default(root_key_ids),
+            roots_pem: state.cluster().map_or_default(roots_pem),
             removed: state.removed().keys().cloned().collect(),
             managers: state.managers().map(|node| node.id.to_string()).collect(),
         }

@@ -58,7 +58,7 @@ impl Committed {
         if let Some(refusal) = outcome.refusal {
             return Err(refusal.into());
         }
-        let events = outcome.applied.map(|applied| applied.events.clone()).unwrap_or_default();
+        let events = outcome.applied.map_or_default(|applied| applied.events.clone());
         Ok(Self { index, events })
     }
 

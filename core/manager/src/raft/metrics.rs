@@ -156,7 +156,7 @@ impl RaftStatus {
 
     /// Returns the node id of a member, or an empty string if no member has that Raft id.
     pub(crate) fn node_id_of(&self, raft_id: u64) -> String {
-        self.membership.membership().get_node(&raft_id).map(|peer| peer.node_id.clone()).unwrap_or_default()
+        self.membership.membership().get_node(&raft_id).map_or_default(|peer| peer.node_id.clone())
     }
 
     /// On the leader: returns the other managers, each with the last index that it has acknowledged.

@@ -233,7 +233,7 @@ impl Consensus {
 
     /// Returns the node id of the leader, or an empty string if no leader is known.
     fn leader_node_id(&self) -> String {
-        self.status().leader_peer().map(|peer| peer.node_id).unwrap_or_default()
+        self.status().leader_peer().map_or_default(|peer| peer.node_id)
     }
 
     /// Subscribes to the changes of Raft's status.

@@ -71,7 +71,7 @@ fn state_after_failure(
     action: FailureAction,
     task: &Task,
 ) -> Option<(UpdateState, String)> {
-    let cause = program_failure(queue.state, task).map(|cause| format!(": {cause}")).unwrap_or_default();
+    let cause = program_failure(queue.state, task).map_or_default(|cause| format!(": {cause}"));
     let message = |outcome: &str| format!("{outcome} due to failure or early termination of task {}{cause}", task.id);
     let outcome = match action {
         FailureAction::Continue => return None,

@@ -63,7 +63,7 @@ fn open_leak(state: &State, id: &SecretId) -> Option<(u32, String)> {
 fn copies_of(context: &Context, key: &CredentialKey, id: &SecretId) -> Vec<u32> {
     let stored = context.replica.read(|state| state.version(&key.secret, key.version).cloned());
     let value = stored.and_then(|stored| identities::decrypt_version(context, &key.secret, &stored));
-    value.map(|value| equal_values::versions_in(context, id, &value)).unwrap_or_default()
+    value.map_or_default(|value| equal_values::versions_in(context, id, &value))
 }
 
 /// Finds a use of the version, or of an equal one in `shared`, that outlasts the secret's services.

@@ -265,7 +265,7 @@ async fn a_manager_starts_with_everything_it_had_applied_before_its_shutdown() {
     fleet.start(0).await;
     // An only manager elects itself at once, and may already have applied the first entry of its term.
     assert!(fleet.manager(0).replica().index() >= index);
-    assert!(fleet.manager(0).replica().read(|state| state.secrets().len()) == 1);
+    assert_eq!(fleet.manager(0).replica().read(|state| state.secrets().len()), 1);
 }
 
 /// A leader sends its entries before its own disk has them.

@@ -34,7 +34,7 @@ pub(crate) fn credential_to_proto(state: &State, key: &CredentialKey, credential
         secret_name: name.clone(),
         version: key.version,
         accounts: credential.identity.issued_accounts().into_iter().map(str::to_owned).collect(),
-        hook: hook.map(|hook| hook.name.clone()).unwrap_or_default(),
+        hook: hook.map_or_default(|hook| hook.name.clone()),
         stage: proto_stage.into(),
         since_ms: credential.since_ms,
         revoked: credential.is_revoked,

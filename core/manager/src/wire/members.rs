@@ -136,7 +136,7 @@ pub(crate) fn operator_to_proto(state: &State, operator: &Operator) -> v1::Objec
         certificate_not_after_ms: operator.certificate.not_after_ms,
         team: state.teams().members.get(&operator.id).cloned().unwrap_or_default(),
         unix_user: state.teams().unix_user_of(&operator.id).unwrap_or_default().to_owned(),
-        secrets: runner.map(|runner| runner.secrets.clone()).unwrap_or_default(),
+        secrets: runner.map_or_default(|runner| runner.secrets.clone()),
         ends_at_ms: token_expires_at_ms,
         identity: runner.and_then(|runner| runner.identity.clone()).map(job_identity_to_proto),
     })

@@ -35,7 +35,7 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
         if matches_earlier_version {
             let first =
                 secret.versions.values().find(|other| state.fingerprint_ignoring_trim(&secret.id, other) == identity);
-            version.same_trimmed_as = first.map(|first| first.number).unwrap_or_default();
+            version.same_trimmed_as = first.map_or_default(|first| first.number);
         }
     }
 
@@ -145,7 +145,7 @@ fn version_to_proto(version: &Version, same_as: u32) -> v1::Version {
         created_by: version.created_by.as_str().to_owned(),
         state: version.state.to_proto().into(),
         generated: ValueOrigin::of_version(&version.id) == ValueOrigin::Generated,
-        key_check: version.encrypted.as_ref().map(|encrypted| hex(&encrypted.key_check)).unwrap_or_default(),
+        key_check: version.encrypted.as_ref().map_or_default(|encrypted| hex(&encrypted.key_check)),
     })
 }
 
@@ -154,7 +154,7 @@ pub(crate) fn rotation_to_proto(state: &State, rotation: &Rotation) -> v1::Objec
         let service = state.services().get(&progress.service);
         v1::RotationProgress {
             service_id: progress.service.to_string(),
-            service_name: service.map(|service| service.spec.name.clone()).unwrap_or_default(),
+            service_name: service.map_or_default(|service| service.spec.name.clone()),
             tasks: progress.tasks,
             verified: progress.verified,
             settled: progress.settled,
@@ -233,7 +233,7 @@ fn task_name(state: &State, key: &FileRecordKey) -> String {
     if let Some(copy) = state.memory_copy(key) {
         return copy.task_name.clone();
     }
-    state.unconfirmed_copy(key).map(|copy| copy.task_name.clone()).unwrap_or_default()
+    state.unconfirmed_copy(key).map_or_default(|copy| copy.task_name.clone())
 }
 
 fn unconfirmed_copy_to_proto(state: &State, key: &FileRecordKey) -> v1::UnconfirmedCopy {
@@ -266,7 +266,7 @@ fn copy_on_removed_node(state: &State, key: &FileRecordKey) -> UnconfirmedCopy {
 }
 
 pub(super) fn secret_name(state: &State, id: &SecretId) -> String {
-    state.secrets().get(id).map(|secret| secret.name.to_string()).unwrap_or_default()
+    state.secrets().get(id).map_or_default(|secret| secret.name.to_string())
 }
 
 /// If `reference` is the name of one of the secret's versions, such as `db_v2`, returns that version's number. Returns

@@ -59,7 +59,7 @@ pub(crate) fn task_to_proto(state: &State, task: &Task) -> v1::Object {
         id: task.id.to_string(),
         hidden: false,
         service_id: task.service.to_string(),
-        node_id: task.node.as_ref().map(ToString::to_string).unwrap_or_default(),
+        node_id: task.node.as_ref().map_or_default(ToString::to_string),
         desired: task.desired.to_proto().into(),
         state: task.status.state.to_proto().into(),
         message: task.status.message.clone(),
@@ -70,7 +70,7 @@ pub(crate) fn task_to_proto(state: &State, task: &Task) -> v1::Object {
         files: task.files.iter().map(|file| secret_file_to_proto(state, file)).collect(),
         state_since_ms: task.status.since_ms,
         health: task.status.health.clone(),
-        image: run.map(|run| run.image.clone()).unwrap_or_default(),
+        image: run.map_or_default(|run| run.image.clone()),
     })
     .into()
 }

@@ -175,7 +175,7 @@ fn apply_message(
 fn apply_assignment(received: &mut WorkerState, task: v1::TaskAssignment, report: &mut v1::ReportRequest) {
     let stops = task.desired() > v1::TaskState::Running;
     let files = if stops { Vec::new() } else { task.files.clone() };
-    let before = received.tasks.get(&task.id).map(|task| task.files.clone()).unwrap_or_default();
+    let before = received.tasks.get(&task.id).map_or_default(|task| task.files.clone());
     let state = if stops { v1::TaskState::Shutdown } else { v1::TaskState::Running };
     report.tasks.push(v1::TaskReport { task_id: task.id.clone(), state: state.into(), ..Default::default() });
     for file in &files {
@@ -196,7 +196,7 @@ fn receipt(task: &str, file: &v1::SecretFile, state: v1::FileRecordState, digest
         version: file.version,
         target: file.target.clone(),
         state: state.into(),
-        digest: digest.map(Vec::from).unwrap_or_default(),
+        digest: digest.map_or_default(Vec::from),
         message: String::new(),
     }
 }

@@ -107,7 +107,7 @@ impl<'a> RolePath<'a> {
                 fields.to_string()
             }
             (Format::Url, Engine::Postgres) => {
-                let tls_option = sslmode.map(|mode| format!("?sslmode={mode}")).unwrap_or_default();
+                let tls_option = sslmode.map_or_default(|mode| format!("?sslmode={mode}"));
                 let database = percent_encode(database);
                 format!("postgresql://{account}:{password}@{url_host}:{port}/{database}{tls_option}")
             }
@@ -117,7 +117,7 @@ impl<'a> RolePath<'a> {
                 format!("mysql://{account}:{password}@{url_host}:{port}/{database}{tls_option}")
             }
             (Format::ServiceFile, _) => {
-                let tls_option = sslmode.map(|mode| format!("sslmode={mode}\n")).unwrap_or_default();
+                let tls_option = sslmode.map_or_default(|mode| format!("sslmode={mode}\n"));
                 format!(
                     "[{}]\nhost={host}\nport={port}\ndbname={database}\nuser={account}\npassword={password}\n{}",
                     self.role, tls_option

@@ -35,7 +35,7 @@ const SESSIONS_END_TIMEOUT: Duration = Duration::from_secs(4);
 /// MariaDB sends a notification when a session ends.
 const SESSIONS_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest lifetime of a password that expires. It is limited because MariaDB 10 cannot store a time after 2038.
-const PASSWORD_LIFETIME_MAX: Duration = Duration::from_secs(5 * 365 * 24 * 3600);
+const PASSWORD_LIFETIME_MAX: Duration = Duration::from_hours(5 * 365 * 24);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Engine {

@@ -90,7 +90,7 @@ impl Transaction<'_> {
     }
 
     pub(super) fn cluster_name(&self) -> String {
-        self.state.cluster().map(|cluster| cluster.name.clone()).unwrap_or_default()
+        self.state.cluster().map_or_default(|cluster| cluster.name.clone())
     }
 
     /// The hostname of an existing or removed node, or its id if the node is unknown.

@@ -161,7 +161,7 @@ fn readers_in_history(history: &AccessHistory, secret: &Secret, lifetime: TimeSp
             readers.push(Reader {
                 name: period.name.clone(),
                 role: period.role(),
-                team: period.team.as_ref().map(|team| team.name.clone()).unwrap_or_default(),
+                team: period.team.as_ref().map_or_default(|team| team.name.clone()),
                 reason: reason.text(),
                 span,
                 is_former: span.until_ms < lifetime.until_ms,

@@ -56,7 +56,7 @@ pub fn how_to_supply_value(secret: &Secret) -> Option<String> {
         return None;
     }
     let generated = secret.current_version().filter(|version| version.generated && secret.credentials.is_empty());
-    let generate = generated.map(|version| format!("--generate {}, ", version.size)).unwrap_or_default();
+    let generate = generated.map_or_default(|version| format!("--generate {}, ", version.size));
     Some(format!("add the new value to the command: {generate}a FILE, or - to type or pipe it"))
 }
 

@@ -57,7 +57,7 @@ fn disable_accounts_step(view: &ClusterView, secret: &Secret, accounts: &[&Crede
         return Step::done(goal, format!("{names}: as of {when}; a removed secret's database is no longer checked"));
     }
     let reached = accounts.last().filter(|account| !account.server.is_empty() && account.unreached.is_empty());
-    let server = reached.map(|account| format!(" at {}", account.server)).unwrap_or_default();
+    let server = reached.map_or_default(|account| format!(" at {}", account.server));
     Step::done(goal, format!("{}: the database refuses this password{server}", Vec::from_iter(names).join(" and ")))
 }
 

@@ -187,7 +187,7 @@ fn noun_and_name(stored_name: &str) -> (&'static str, &str) {
 fn add_event_details(view: &ClusterView, sentence: &mut Sentence, event: &Event<'_>) {
     if let Some(versions) = event.versions() {
         versions.secret.clone_into(&mut sentence.object);
-        sentence.suffix = versions.number.map(|number| format!(" v{number}")).unwrap_or_default();
+        sentence.suffix = versions.number.map_or_default(|number| format!(" v{number}"));
     }
     match event {
         Event::Receipt(receipt) if receipt.hostname == DOCKER_SWARM => {

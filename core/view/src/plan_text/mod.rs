@@ -37,7 +37,7 @@ impl PlanText {
     /// each service instead of the plan's steps.
     pub fn new(plan: &Plan, rotated: Option<&PlannedRotation>, view: &ClusterView, now_ms: i64) -> Self {
         let Description { mut erasure_delay, mut lines, outline } =
-            rotated.map(|rotated| rotation::describe(plan, rotated, view, now_ms)).unwrap_or_default();
+            rotated.map_or_default(|rotated| rotation::describe(plan, rotated, view, now_ms));
         // A rotation on a Docker Swarm replaces all tasks, which the steps of its plan already describe.
         if rotated.is_none() || !Capabilities::of(view).changes_files_in_place {
             (erasure_delay, lines) = (None, merge_similar_lines(step_lines(plan, view)));

@@ -522,7 +522,7 @@ fn node_attribute<'a>(node: &'a v1::Node, key: &str) -> Option<&'a str> {
         "node.role" => Some(node.role().label()),
         _ => {
             let label = key.strip_prefix("node.labels.")?;
-            Some(node.labels.get(label).map(String::as_str).unwrap_or_default())
+            Some(node.labels.get(label).map_or_default(String::as_str))
         }
     }
 }

@@ -85,7 +85,7 @@ impl Cluster {
         let verdict = self.verdict(after_ms);
         let why = match &verdict {
             ServiceStatus::Waiting(wait) => wait.what.clone(),
-            other => other.failure().map(|failure| failure.reason.clone()).unwrap_or_default(),
+            other => other.failure().map_or_default(|failure| failure.reason.clone()),
         };
         format!("{}: {why}", verdict.label())
     }

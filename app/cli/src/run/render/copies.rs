@@ -26,7 +26,7 @@ use super::{expand_template_file, has_pending_command};
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(3));
 /// How long to wait for a change in the cluster while the output files have no old version whose erasure we must
 /// report.
-const IDLE_TIMEOUT: Duration = Duration::from_secs(86_400);
+const IDLE_TIMEOUT: Duration = Duration::from_hours(24);
 
 fn is_absent(rendered: &RenderedFile) -> bool {
     std::fs::symlink_metadata(&rendered.file).is_err_and(|error| error.kind() == ErrorKind::NotFound)

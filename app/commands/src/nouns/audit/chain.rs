@@ -192,7 +192,7 @@ mod tests {
     }
 
     fn cluster(length: u64) -> Cluster {
-        let audit_head = chain(length).pop().map(|record| record.hash).unwrap_or_default();
+        let audit_head = chain(length).pop().map_or_default(|record| record.hash);
         Cluster { audit_length: length, audit_head, ..Cluster::default() }
     }
 

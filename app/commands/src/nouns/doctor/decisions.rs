@@ -213,7 +213,7 @@ pub struct StateFile {
 /// Checks that all files belong to the daemon's `user`, and that other users cannot access them. The first of `files`
 /// is the state directory itself.
 pub fn state_dir(files: &[StateFile], user: u32) -> Finding {
-    let directory = files.first().map(|directory| directory.path.as_str()).unwrap_or_default();
+    let directory = files.first().map_or_default(|directory| directory.path.as_str());
     for file in files {
         let path = &file.path;
         if file.owner != user {

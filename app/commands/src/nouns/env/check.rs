@@ -78,7 +78,7 @@ fn mismatches(template: &[Variable], file: &[Variable]) -> Vec<Mismatch> {
             continue;
         };
         let line = entry.location.line;
-        let value = entry.value.as_ref().map(|value| value.as_str()).unwrap_or_default();
+        let value = entry.value.as_ref().map_or_default(|value| value.as_str());
         if value.is_empty() {
             mismatches.push(Mismatch { name: name.clone(), state: format!("empty, in line {line}") });
         } else if let Some(reason) = weakness(name, value, template_entry.value.as_ref()) {

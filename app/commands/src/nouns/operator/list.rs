@@ -62,8 +62,8 @@ pub(super) fn document(operator: &v1::Operator) -> Value {
         certificate_not_before: time::rfc3339(operator.certificate_not_before_ms),
         certificate_not_after: time::rfc3339(operator.certificate_not_after_ms),
         secrets, ends: time::rfc3339(operator.ends_at_ms),
-        issuer: operator.identity.as_ref().map(|identity| identity.issuer.as_str()).unwrap_or_default(),
-        audience: operator.identity.as_ref().map(|identity| identity.audience.as_str()).unwrap_or_default(),
+        issuer: operator.identity.as_ref().map_or_default(|identity| identity.issuer.as_str()),
+        audience: operator.identity.as_ref().map_or_default(|identity| identity.audience.as_str()),
         claims: operator.identity.as_ref().map(|identity| &identity.claims),
     )
 }

@@ -351,7 +351,7 @@ async fn add_unix_user(add: &OperatorAdd, user: &str, session: &mut Session) -> 
     session.output.line_or_json(&id, &document)?;
     session.output.flush()?;
 
-    let team = add.team.as_ref().map(|team| format!(" in team {team}")).unwrap_or_default();
+    let team = add.team.as_ref().map_or_default(|team| format!(" in team {team}"));
     session.output.info(&format!(
         "Unix user {user} has the role {role}{team} on every manager. The user must also be a member of the daemon's \
          --group (wardroom, if you installed the package)."

@@ -204,7 +204,7 @@ pub fn reader_json(reader: &Reader) -> Value {
 fn backup_json(backup: &BackupWithValue) -> Value {
     json!({
         "at": time::rfc3339(backup.at_ms),
-        "place": backup.location.as_ref().map(ToString::to_string).unwrap_or_default(),
+        "place": backup.location.as_ref().map_or_default(ToString::to_string),
         "by": backup.created_by,
         "scheduled": backup.is_scheduled,
         "removed": backup.is_removed,

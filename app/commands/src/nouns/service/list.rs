@@ -78,7 +78,7 @@ fn table(services: &[v1::Service], statuses: &StatusByService, layout: Layout) -
             .column("SECRETS", |(_, spec)| grants_text(spec))
             .column("COMMAND", |(_, spec)| abbreviated(&spec.command().join(" ")))
             .column("PORTS", |(_, spec)| ports_text(spec))
-            .column("STATE", |(service, _)| statuses.get(&service.id).map(|status| status.state).unwrap_or_default())
+            .column("STATE", |(service, _)| statuses.get(&service.id).map_or_default(|status| status.state))
             .build(),
     }
 }
@@ -126,7 +126,7 @@ async fn read_statuses(session: &Session) -> Result<StatusByService, Report> {
     let tasks_by_service = service_status::tasks_by_service(&view);
     let mut statuses = StatusByService::new();
     for service in view.services.values() {
-        let tasks = tasks_by_service.get(service.id.as_str()).map(Vec::as_slice).unwrap_or_default();
+        let tasks = tasks_by_service.get(service.id.as_str()).map_or_default(Vec::as_slice);
         statuses.insert(service.id.clone(), replica_status(&view, service, tasks));
     }
     Ok(statuses)

@@ -50,7 +50,7 @@ pub async fn update_with_retry(
         let plan = make_plan(&service, &grants).with_kind(Kind::Service);
         let takes_over =
             spec.take_over_warning().is_some() && service.spec.as_ref().is_some_and(|old| old.run != spec.run);
-        let mut warnings = service.spec.as_ref().map(|old| spec.update_warnings(old)).unwrap_or_default();
+        let mut warnings = service.spec.as_ref().map_or_default(|old| spec.update_warnings(old));
         let moves = service.spec.as_ref().is_some_and(|old| old.constraints != spec.constraints);
         let may_replace = service.spec.as_ref().is_some_and(|old| old.run != spec.run || old.grants != spec.grants);
         if (moves || may_replace) && session.target.capabilities().checks_plans {

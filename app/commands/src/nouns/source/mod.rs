@@ -493,7 +493,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
         .iter()
         .map(|source| Row {
             source,
-            synced_secrets: synced_secrets.get(sources::name(source)).map(Vec::as_slice).unwrap_or_default(),
+            synced_secrets: synced_secrets.get(sources::name(source)).map_or_default(Vec::as_slice),
             is_suspended: old_cluster_may_run && matches!(label(source, KIND_LABEL), "postgres" | "mariadb"),
         })
         .collect();
@@ -533,7 +533,7 @@ fn list_table(rows: &[Row<'_>]) -> Table {
 
 /// Returns the value of a source's label, or an empty text if it has none.
 fn label<'a>(source: &'a v1::Secret, key: &str) -> &'a str {
-    source.labels.get(key).map(String::as_str).unwrap_or_default()
+    source.labels.get(key).map_or_default(String::as_str)
 }
 
 /// Describes a successful `source test`. For example, `vault: the credentials work` for a source, or

@@ -253,7 +253,7 @@ fn belongs_to_stack(labels: &BTreeMap<String, String>, stack: &str) -> bool {
 }
 
 fn labels(service: &v1::Service) -> BTreeMap<String, String> {
-    service.spec.as_ref().map(|spec| spec.labels.clone()).unwrap_or_default()
+    service.spec.as_ref().map_or_default(|spec| spec.labels.clone())
 }
 
 /// Refuses an invalid stack name, with the same message as Docker.

@@ -29,7 +29,7 @@ pub async fn for_deployment(
     let mut errors = Vec::new();
     for step in completed.iter().filter(|step| !step.rotation_id.is_empty()) {
         let secret = existing_secrets.iter().find(|secret| secret.name.eq_ignore_ascii_case(&step.name));
-        let secret_id = secret.map(|secret| secret.id.clone()).unwrap_or_default();
+        let secret_id = secret.map_or_default(|secret| secret.id.clone());
         let change = Change::Rotation { id: step.rotation_id.clone(), secret_id, is_cancelled: false };
         let command = format!("wardroom rotation inspect {}", step.rotation_id);
         let (verdict, _) = follow::change::wait(&change, step.index, &command, session).await?;

@@ -129,7 +129,7 @@ fn present_files(view: &ClusterView) -> impl Iterator<Item = &v1::FileRecord> {
 /// Returns the text that `wardroom status` prints. `findings` are the lines at the end, as pairs of label and text.
 /// `address` is the cluster's address.
 fn summary_page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&str, String)], address: &str) -> String {
-    let name = view.cluster.as_ref().map(|cluster| cluster.name.as_str()).unwrap_or_default();
+    let name = view.cluster.as_ref().map_or_default(|cluster| cluster.name.as_str());
     let reachable_managers = status.managers.len();
     let mut lines = vec![
         ("Cluster:", format!("{name}, index {}", status.index)),

@@ -92,7 +92,7 @@ pub fn legacy_page(view: &ClusterView, selected: Option<&Node>) -> Page {
 }
 
 fn fault_line(fault: &str, node: Option<&String>) -> Vec<String> {
-    args(["demo", "fault", fault, node.map(String::as_str).unwrap_or_default()])
+    args(["demo", "fault", fault, node.map_or_default(String::as_str)])
 }
 
 /// Returns the node to preselect: the selected one, or else an unreachable one that could be restarted, or else the
@@ -111,6 +111,6 @@ fn node_field(view: &ClusterView, preselected: Option<&Node>) -> NewField<Choice
     let mut names: Vec<&str> = view.nodes.values().map(node_reference).collect();
     names.sort_unstable();
     let options = names.into_iter().map(|name| (name.to_owned(), name));
-    let preselected_name = preselected.map(node_reference).unwrap_or_default();
+    let preselected_name = preselected.map_or_default(node_reference);
     choice("Node", options).choose(&preselected_name.to_owned())
 }

@@ -139,8 +139,8 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
         return Err(PageError::NoServiceYet);
     }
     // The names to preselect. An empty name means that the user has to choose.
-    let mut secret = selected.secret.map(|secret| secret.name.clone()).unwrap_or_default();
-    let mut service = selected.service.map(service_name).unwrap_or_default().to_owned();
+    let mut secret = selected.secret.map_or_default(|secret| secret.name.clone());
+    let mut service = selected.service.map_or_default(service_name).to_owned();
     let proposes_pair = preselection == Preselection::ProposePair;
 
     let mut form = Form::default();

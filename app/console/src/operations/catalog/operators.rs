@@ -147,7 +147,7 @@ pub fn update_page(view: &ClusterView, operator: &Operator, now_ms: i64) -> Page
     let title = format!("{} of {}", if is_person { "Role and team" } else { "Team" }, operator.name);
     let name = operator.name.clone();
     let page = Page::new(form, move |form| {
-        let role = role.as_ref().map(|role| role.chosen(form).label()).unwrap_or_default();
+        let role = role.as_ref().map_or_default(|role| role.chosen(form).label());
         // The field for the key file is visible only if the role in a certificate changes.
         if let Some(key_file) = key_file
             && key_file.is_visible(form)

@@ -34,7 +34,7 @@ fn max_age_text(secret: &Secret) -> String {
 }
 
 fn expiry_text(secret: &Secret) -> String {
-    secrets::expires_at_ms(secret).map(time::date_and_time).unwrap_or_default()
+    secrets::expires_at_ms(secret).map_or_default(time::date_and_time)
 }
 
 fn retire_after_text(secret: &Secret) -> String {

@@ -65,7 +65,7 @@ fn changed_line_counts(difference: &Difference) -> Text {
 
 /// The number of a line, and the vertical rule that separates it from the text.
 fn gutter(line_number: Option<usize>) -> Text {
-    let number = line_number.map(|number| number.to_string()).unwrap_or_default();
+    let number = line_number.map_or_default(|number| number.to_string());
     dim(format!("{number:>3} ")) + line(format!("{} ", symbol::VERTICAL))
 }
 

@@ -98,7 +98,7 @@ fn draw_box(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) -> 
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
     let text_width = usize::from(content_width(area).saturating_sub(2 * BOX_INSET));
     let details = raft::manager_details(model, &selection::current(model));
-    let lines = details.map(|details| details.lines(text_width)).unwrap_or_default();
+    let lines = details.map_or_default(|details| details.lines(text_width));
     let box_area = first_lines(area, to_u16(lines.len()).saturating_add(2 * BORDER));
     let inner = draw_box(canvas, box_area, model, node);
     canvas.lines(inner, lines);

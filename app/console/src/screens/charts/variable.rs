@@ -161,7 +161,7 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
     let right = area.right().saturating_sub(MARGIN);
 
     // The selected environment is shown even if the user has hidden its column.
-    let hidden_titles = model.hidden_columns.get(&ListId::Variables).map(Vec::as_slice).unwrap_or_default();
+    let hidden_titles = model.hidden_columns.get(&ListId::Variables).map_or_default(Vec::as_slice);
     let enabled_environments: Vec<usize> = (0..environments.names.len())
         .filter(|index| *index == selected_environment || !hidden_titles.contains(&environments.names[*index]))
         .collect();
@@ -312,7 +312,7 @@ fn label_width(environments: &Environments, index: usize, lines: u16) -> u16 {
 
 /// Returns a hint such as `3 more ▶` that says how many environments are scrolled out of view on each side.
 fn scroll_hint(enabled: &[usize], columns: &[Heading]) -> Text {
-    let last_visible = columns.last().map(environment_index).unwrap_or_default();
+    let last_visible = columns.last().map_or_default(environment_index);
     let hidden_right = enabled.iter().filter(|index| **index > last_visible).count();
     let hidden_left = enabled.len().saturating_sub(columns.len() + hidden_right);
     match (hidden_left, hidden_right) {
@@ -329,7 +329,7 @@ fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let row = selection::current(model);
     let environments = &model.screen_cache.environments;
     let environment = &environments.names[variables::selected_column(model)];
-    let note = row.secret.map(|secret| value_summary(model, secret)).unwrap_or_default();
+    let note = row.secret.map_or_default(|secret| value_summary(model, secret));
     let inner = canvas.section(area, format!("{environment}.{}", row.key), note);
 
     let mut lines = vec![comparison_sentence(model, &row, environment)];

@@ -37,7 +37,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, legend: &[CellSt
 
 /// Returns one line of the legend, which explains one or two cell states side by side.
 fn legend_line(states: &[CellState]) -> Text {
-    let second = states.get(1).map(|state| state.legend()).unwrap_or_default();
+    let second = states.get(1).map_or_default(|state| state.legend());
     states[0].legend().padded(LEGEND_COLUMN_WIDTH) + second
 }
 

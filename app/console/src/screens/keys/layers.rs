@@ -364,7 +364,7 @@ fn layer_symbol(layer: &Layer) -> Text {
 
 /// Says what the layer's key encrypts, followed by its alert if it has one.
 fn caption(layer: &Layer, width: u16) -> Vec<Text> {
-    let size = layer.bytes.map(|bytes| format!(", {}", format::size(bytes))).unwrap_or_default();
+    let size = layer.bytes.map_or_default(|bytes| format!(", {}", format::size(bytes)));
     let mut lines = wrap_styled(&format!("{}{size}", layer.purpose), width.into(), Tone::Dim);
     if let Some(alert) = &layer.alert {
         lines.extend(wrap_styled(&alert.text(), width.into(), alert.tone()));

@@ -85,7 +85,7 @@ pub fn listed_files_that_fit(context: &DrawContext<'_>, node: &Node, card_height
 fn height_with_all_files(context: &DrawContext<'_>, tasks: &[MapTask<'_>]) -> usize {
     let mut height = 0;
     for task in tasks {
-        let file_count = find_task(context, task).map(|task| task.files.len()).unwrap_or_default();
+        let file_count = find_task(context, task).map_or_default(|task| task.files.len());
         // A highlighted task has or had the selected secret. That file gets a line even if the task no longer exists.
         let file_line_count = if task.is_highlighted { file_count.max(1) } else { file_count };
         height += 1 + file_line_count;

@@ -20,7 +20,7 @@ const BAR_WIDTH: usize = 8;
 
 pub fn text(context: &DrawContext<'_>, screen_width: u16) -> Text {
     let model = context.model;
-    let list_settings = model.list(ListId::Memory).map(|list| list::settings_note(list, &[])).unwrap_or_default();
+    let list_settings = model.list(ListId::Memory).map_or_default(|list| list::settings_note(list, &[]));
     if model.problems_only {
         return list::problems_only_note() + list_settings;
     }

@@ -39,7 +39,7 @@ const LEGEND_HEIGHT: u16 = 4;
 
 /// The height of the list, including the line that counts the secrets that are not listed.
 fn list_height(model: &Model) -> u16 {
-    let row_count = model.list(ListId::Memory).map(|list| list.keys.len()).unwrap_or_default();
+    let row_count = model.list(ListId::Memory).map_or_default(|list| list.keys.len());
     let height = to_u16(row_count.max(1)).saturating_add(HEADINGS_HEIGHT);
     if memory::omitted_count(model) > 0 { height.saturating_add(1) } else { height }
 }
@@ -50,7 +50,7 @@ pub fn column_width(model: &Model, screen_width: u16) -> u16 {
     if model.first_steps().is_some() {
         return first_steps::WIDTH.max(screen_width / 4);
     }
-    let ids = model.list(ListId::Memory).map(|list| list.keys.as_slice()).unwrap_or_default();
+    let ids = model.list(ListId::Memory).map_or_default(|list| list.keys.as_slice());
     let secrets = ids.iter().take(MAX_NAMES_MEASURED).filter_map(|id| model.cluster.secrets.get(id));
     let longest_name = secrets.map(|secret| secret.name.len()).max().unwrap_or(0);
 

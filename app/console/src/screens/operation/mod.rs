@@ -95,7 +95,7 @@ fn title_note(model: &Model, page: &OperationPage) -> Text {
 /// The secret that the operation revokes or rotates, if it changes exactly one.
 fn changed_secret<'a>(model: &'a Model, page: &OperationPage) -> Option<&'a Secret> {
     let plan = &page.plan.as_ref()?.plan;
-    let rotated_ids = plan.rotated.as_ref().map(|rotated| rotated.secret_ids.as_slice()).unwrap_or_default();
+    let rotated_ids = plan.rotated.as_ref().map_or_default(|rotated| rotated.secret_ids.as_slice());
     match (plan.revoked.as_slice(), rotated_ids) {
         ([revoked], []) => model.cluster.secrets.get(&revoked.secret_id),
         ([], [id]) => model.cluster.secrets.get(id),
@@ -259,7 +259,7 @@ fn draw_confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, 
         return;
     }
 
-    let expected_name = page.plan.as_ref().map(CombinedPlan::confirmation_name).unwrap_or_default();
+    let expected_name = page.plan.as_ref().map_or_default(CombinedPlan::confirmation_name);
     let is_mistyped = !expected_name.starts_with(page.confirmation.text().trim());
     let warning = if is_mistyped { bad(format!("{} no match", symbol::BAD)) } else { Text::default() };
     let field = Rect { x, y, width: width_from(area, x), height: 1 };

@@ -121,7 +121,7 @@ fn table(branches: &[Branch], has_junction: bool, shows_paths: bool) -> Vec<Text
 /// Draws the steps on a line from left to right, and what happens if one fails.
 pub fn steps(outline: &Outline, width: usize) -> Vec<Text> {
     let step_width = (width / 4).min(MAX_STEP_WIDTH);
-    let note = outline.fallback.as_ref().map(|text| dim(format!(" {text}"))).unwrap_or_default();
+    let note = outline.fallback.as_ref().map_or_default(|text| dim(format!(" {text}")));
     let title = strong("Steps ");
     let rule = horizontal_rule(width.saturating_sub(title.width() + note.width()), Tone::Line);
     let [mut track, mut titles, mut details] = [" "; 3].map(plain);

@@ -91,7 +91,7 @@ pub fn lay_out(model: &Model, page: &OperationPage, width: usize, height: usize)
     } else {
         (Text::default(), revocation_parts(&plan.plan, overview, main_steps, width))
     };
-    let operation_details = page.operation.as_ref().map(|operation| operation.details.as_slice()).unwrap_or_default();
+    let operation_details = page.operation.as_ref().map_or_default(|operation| operation.details.as_slice());
     parts.push(operation_details.iter().chain(&page.failure_output).cloned().collect());
     Layout { verdict, lines: join_parts(parts, height), details }
 }

@@ -63,7 +63,7 @@ pub fn settings_note(list: &List, columns: &[Column]) -> Text {
         let criterion = match by {
             Sort::Name => "name".to_owned(),
             Sort::Age => "age".to_owned(),
-            Sort::Column(index) => columns.get(index).map(|column| column.title.to_lowercase()).unwrap_or_default(),
+            Sort::Column(index) => columns.get(index).map_or_default(|column| column.title.to_lowercase()),
         };
         note = note + dim(format!("  by {criterion} {arrow}"));
     }

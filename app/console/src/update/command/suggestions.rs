@@ -243,11 +243,11 @@ fn best_suggestions(
         Reverse((name == query, name.starts_with(query), has_query_as_verb))
     });
 
-    let line_start = command.map(|command| format!("{} ", command.path())).unwrap_or_default();
+    let line_start = command.map_or_default(|command| format!("{} ", command.path()));
     let mut suggestions = Vec::new();
     for (name, _score) in ranking.into_iter().take(SUGGESTIONS_MAX) {
         let candidate = candidates.iter().find(|candidate| candidate.name == name);
-        let help = candidate.map(|candidate| candidate.help).unwrap_or_default();
+        let help = candidate.map_or_default(|candidate| candidate.help);
         suggestions.push(Suggestion { line: format!("{line_start}{name}"), help: help.to_owned() });
     }
     suggestions

@@ -22,7 +22,7 @@ fn is_granted(model: &Model, pair: &GrantCell) -> bool {
 
 /// A grant with default values: readable by all users in the task, in a file with the secret's name.
 fn default_grant(model: &Model, pair: &GrantCell) -> Grant {
-    let name = model.cluster.secrets.get(&pair.secret_id).map(|secret| secret.name.clone()).unwrap_or_default();
+    let name = model.cluster.secrets.get(&pair.secret_id).map_or_default(|secret| secret.name.clone());
     Grant {
         secret_id: pair.secret_id.clone(),
         target: name.clone(),

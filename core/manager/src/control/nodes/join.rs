@@ -96,7 +96,7 @@ async fn admit(call: Call, mut request: v1::AdmitRequest) -> CallResult<v1::Admi
 
 /// Moves the bytes of a request's field into a buffer that is wiped on drop. A missing field gives an empty buffer.
 fn take_secret(field: Option<v1::Confidential>) -> SecretBytes {
-    SecretBytes::new(field.map(|mut field| field.take()).unwrap_or_default())
+    SecretBytes::new(field.map_or_default(|mut field| field.take()))
 }
 
 /// Records the refusal in the audit log, and delays the answer to slow down guessing. Returns `failure` unchanged.

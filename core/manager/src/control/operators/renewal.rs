@@ -46,7 +46,7 @@ pub(super) fn prepare(
 
     request.name.clone_from(name);
     request.team = team.cloned().unwrap_or_default();
-    request.secrets = runner.map(|runner| runner.secrets.clone()).unwrap_or_default();
+    request.secrets = runner.map_or_default(|runner| runner.secrets.clone());
     request.identity = runner.and_then(|runner| runner.identity.clone()).map(wire::job_identity_to_proto);
     state.issuer_ca(&operator.id).unwrap_or_default().clone_into(&mut request.issuer_ca_pem);
     if request.lifetime_ms == 0 {

@@ -193,7 +193,7 @@ fn service_fingerprint_inputs(state: &State, service: &Service) -> Vec<String> {
     let mut inputs = vec![service.id.to_string(), service.version_index.to_string()];
     for task in state.tasks_of(&service.id).filter(|task| task.is_live()) {
         inputs.push(task.id.to_string());
-        inputs.push(task.node.as_ref().map(ToString::to_string).unwrap_or_default());
+        inputs.push(task.node.as_ref().map_or_default(ToString::to_string));
     }
     inputs
 }
@@ -210,7 +210,7 @@ fn node_fingerprint_inputs(state: &State, node: &Node) -> Vec<String> {
 /// The ids and versions that go into the fingerprint of a plan that changes the managers' keys. They cover the cluster
 /// object, its newest unlock key and disk key rotation, and the managers.
 fn key_fingerprint_inputs(state: &State) -> Vec<String> {
-    let cluster_version = state.cluster().map(|cluster| cluster.version_index).unwrap_or_default();
+    let cluster_version = state.cluster().map_or_default(|cluster| cluster.version_index);
     let keys = state.keys();
     let mut inputs =
         vec![cluster_version.to_string(), keys.unlock_epoch().to_string(), keys.last_dek_order.to_string()];

@@ -171,7 +171,7 @@ impl<'a> SpecUpdate<'a> {
 
     /// The name of the granted secret, or an empty text if it has been removed.
     fn secret_name(&self, grant: &Grant) -> &str {
-        self.state.secrets().get(&grant.secret).map(|secret| secret.name.as_str()).unwrap_or_default()
+        self.state.secrets().get(&grant.secret).map_or_default(|secret| secret.name.as_str())
     }
 
     /// Adds a plan step that says how many tasks the update replaces. If it replaces none right away, the steps instead

@@ -42,7 +42,7 @@ impl RevokedSecret {
             number => Some(number),
         };
         source_checks::check_keeps_source_credentials(secret, version)?;
-        let version_suffix = version.map(|number| format!(" v{number}")).unwrap_or_default();
+        let version_suffix = version.map_or_default(|number| format!(" v{number}"));
         Ok(Self {
             id: secret.id.clone(),
             version,

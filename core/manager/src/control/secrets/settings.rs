@@ -76,7 +76,7 @@ fn check_new_expiry(call: &Call, reference: &str, at_ms: i64) -> Result<(), Fail
 fn change_expiry_command(state: &State, secret: &Secret, at_ms: i64) -> Result<Command, Refusal> {
     let current = secret.current.and_then(|number| secret.versions.get(&number));
     let current = current.ok_or_else(|| Refusal::NoCurrentVersion { secret: secret.name.to_string() })?;
-    let names = state.value_expiry(&secret.id, current.number).map(|expiry| expiry.names.clone()).unwrap_or_default();
+    let names = state.value_expiry(&secret.id, current.number).map_or_default(|expiry| expiry.names.clone());
     let expiry = requested_expiry(at_ms).map(|at_ms| ValueExpiry { at_ms, names });
     Ok(Command::SetValueExpiry { secret: secret.id.clone(), version: current.id.clone(), expiry })
 }

@@ -39,7 +39,7 @@ pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Resu
     };
     let source = source_path.source.to_owned();
     let stored = request.definition.as_ref().and_then(|_| SourcePath::resolve(&call, &source).ok());
-    let stored_settings = stored.map(|stored| setting_names(&stored.definition)).unwrap_or_default();
+    let stored_settings = stored.map_or_default(|stored| setting_names(&stored.definition));
     let dropped = stored_settings.difference(&setting_names(&source_path.definition)).cloned().collect();
     let operation = if request.list { SourceOperation::List } else { SourceOperation::Read };
     let answer = if tests_credentials {

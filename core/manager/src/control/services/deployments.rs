@@ -91,7 +91,7 @@ fn apply_service_to_copy(call: &Call, state: &mut State, mut spec: v1::ServiceSp
         _ => None,
     };
     let before = existing.map(|service| &service.spec);
-    let old_grants = before.map(|before| before.grants.as_slice()).unwrap_or_default();
+    let old_grants = before.map_or_default(|before| before.grants.as_slice());
 
     if let Some(run) = &mut spec.run {
         wire::add_shared_network_settings(state, run);

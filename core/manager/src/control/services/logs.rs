@@ -41,7 +41,7 @@ const REFERENCES_MAX: usize = 1_000;
 /// How long a worker may take to start sending logs before we report it as not responding.
 const WORKER_TIMEOUT: Duration = Duration::from_secs(10);
 /// Replaces [`WORKER_TIMEOUT`] once the worker has started to send logs.
-const NO_TIMEOUT: Duration = Duration::from_secs(365 * 86_400);
+const NO_TIMEOUT: Duration = Duration::from_hours(365 * 24);
 
 /// Streams the output of the requested services and tasks, until it ends or the caller loses access.
 pub(crate) async fn logs(context: &Context, request: Request<v1::LogsRequest>) -> Result<Stream, Status> {

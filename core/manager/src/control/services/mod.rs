@@ -48,7 +48,7 @@ pub(crate) async fn create(call: Call, request: v1::CreateServiceRequest) -> Cal
 /// Earlier releases accepted such settings, and it must remain possible to update the services that have them. For the
 /// same reason, the state machine does not check this.
 fn check_no_new_mistakes(spec: &ServiceSpec, before: Option<&ServiceSpec>) -> Result<(), Failure> {
-    let old_mistakes = before.map(find_mistakes).unwrap_or_default();
+    let old_mistakes = before.map_or_default(find_mistakes);
     if let Some(mistake) = find_mistakes(spec).iter().find(|mistake| !old_mistakes.contains(mistake)) {
         return Err(Failure::invalid(mistake.to_string()));
     }

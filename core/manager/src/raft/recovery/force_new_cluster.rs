@@ -163,7 +163,7 @@ impl Store {
             None => Vote::default(),
         };
         let last_purged = reader.purged().map(|purged| encode::decode_log_id(&purged.id)).transpose()?;
-        let membership = snapshot_meta.as_ref().map(|meta| meta.last_membership.clone()).unwrap_or_default();
+        let membership = snapshot_meta.as_ref().map_or_default(|meta| meta.last_membership.clone());
 
         let mut store = Self { log, snapshots, vote, last_purged, last_in_log: last_purged, snapshot_meta, membership };
         store.scan_log()?;

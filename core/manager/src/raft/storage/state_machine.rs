@@ -64,7 +64,7 @@ impl StateMachine {
         self.applied = meta.last_log_id;
         self.membership = meta.last_membership.clone();
         self.replica.replace(index_or_zero(meta.last_log_id), state);
-        let last_leader = meta.last_log_id.map(|id| id.leader_id).unwrap_or_default();
+        let last_leader = meta.last_log_id.map_or_default(|id| id.leader_id);
         self.pending.report_snapshot(last_leader);
     }
 

@@ -88,7 +88,7 @@ impl Dice {
             return self.name();
         }
         let secret = self.of(&all);
-        let version = secret.versions.last().map(|version| version.name.clone()).unwrap_or_default();
+        let version = secret.versions.last().map_or_default(|version| version.name.clone());
         self.of(&[secret.name.clone(), secret.name.to_uppercase(), secret.id.clone(), secret.id[..12].into(), version])
     }
 

@@ -32,7 +32,7 @@ impl<'a> Secret<'a> {
         for (key, value) in with {
             source.set(key, Zeroizing::new(value.to_owned()));
         }
-        Self { server, source, role, max_age: Duration::from_secs(24 * 3600), current: None, rotations: 0 }
+        Self { server, source, role, max_age: Duration::from_hours(24), current: None, rotations: 0 }
     }
 
     fn expiring(mut self) -> Self {
@@ -182,6 +182,6 @@ async fn a_password_is_refused_from_its_expiry_on(secret: &mut Secret<'_>) {
     until("the password expires, although it was set again", async || !secret.can_log_in(&short.value).await).await;
     assert!(now_ms() >= short.expires_at_ms.unwrap());
     assert!(secret.can_log_in(&new_value.value).await);
-    secret.max_age = Duration::from_secs(24 * 3600);
+    secret.max_age = Duration::from_hours(24);
     secret.rotate().await;
 }

@@ -49,7 +49,7 @@ fn operator_name(state: &State, id: &OperatorId) -> String {
     if let Some(operator) = state.operators().get(id) {
         return operator.name.clone();
     }
-    state.removed().get(id.as_str()).map(|tombstone| tombstone.name.clone()).unwrap_or_default()
+    state.removed().get(id.as_str()).map_or_default(|tombstone| tombstone.name.clone())
 }
 
 /// If the file `source` is delivered to a task of `wardroom render`, starts to track the files into which that command
@@ -88,7 +88,7 @@ fn start_tracking(transaction: &mut Transaction<'_>, key: &FileRecordKey, holder
         return false;
     }
 
-    let task_name = state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default();
+    let task_name = state.tasks().get(&key.task).map_or_default(|task| task.name.clone());
     let copy = UnconfirmedCopy { secret_name, hostname: transaction.hostname(&key.node), task_name, holder };
     store(transaction, key, Some(copy));
     true

@@ -207,7 +207,7 @@ fn store_swarm_copy(
     let record = UnconfirmedCopy {
         secret_name,
         hostname: DOCKER_SWARM.to_owned(),
-        task_name: transaction.state.tasks().get(&key.task).map(|task| task.name.clone()).unwrap_or_default(),
+        task_name: transaction.state.tasks().get(&key.task).map_or_default(|task| task.name.clone()),
         holder: Holder::Swarm(copy),
     };
     let since_ms = match transaction.state.file_records().get(old_key) {

@@ -54,7 +54,7 @@ const INITIAL_BACKOFF: Backoff = Backoff::new(FIRST_RETRY_DELAY, Duration::from_
 const SEND_TIMEOUT: Duration = Duration::from_secs(15);
 /// If a receiver suddenly refuses all records but accepted one within this time, we assume that it is restarting. We
 /// then retry instead of giving up.
-const RESTART_WINDOW: Duration = Duration::from_secs(15 * 60);
+const RESTART_WINDOW: Duration = Duration::from_mins(15);
 
 /// `audit forward`: sends the stored audit records, and then each new one, until the command is interrupted or fails.
 pub async fn run(forward: &AuditForward, session: &mut Session) -> Result<(), Report> {

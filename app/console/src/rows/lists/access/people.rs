@@ -153,7 +153,7 @@ fn owner_index(teams: &[Team], secret_name: &str) -> usize {
 /// Builds the cells that show how many secrets the operator can read: the total and, if there are teams, the number
 /// among each team's secrets and among those that no team owns.
 fn readable_cells(model: &Model, operator: &Operator) -> Vec<Cell> {
-    let counts = model.screen_cache.readable.get(&operator.id).map(Vec::as_slice).unwrap_or_default();
+    let counts = model.screen_cache.readable.get(&operator.id).map_or_default(Vec::as_slice);
     let mut cells = vec![readable_total_cell(model, counts.iter().sum())];
     let has_teams = counts.len() > 1;
     if has_teams {

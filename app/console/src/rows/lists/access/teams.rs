@@ -84,7 +84,7 @@ fn count_owned_secrets(model: &Model, team: &Team, owned: &mut OwnedSecrets) {
 
 /// Returns how many secrets the team owns, as [`gather`] has counted them.
 pub fn owned_secret_count(screen_cache: &ScreenCache, team: &Team) -> usize {
-    screen_cache.secrets_of_team.get(&team.name).map(|owned| owned.count).unwrap_or_default()
+    screen_cache.secrets_of_team.get(&team.name).map_or_default(|owned| owned.count)
 }
 
 /// Finds the team that has this row key.

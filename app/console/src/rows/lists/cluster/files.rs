@@ -279,7 +279,7 @@ impl<'a> Distribution<'a> {
     }
 
     pub fn files_on(&self, node_id: &str) -> &[File<'a>] {
-        self.by_node.get(node_id).map(Vec::as_slice).unwrap_or_default()
+        self.by_node.get(node_id).map_or_default(Vec::as_slice)
     }
 
     /// Whether the worker has the secret in memory, or is about to get it.

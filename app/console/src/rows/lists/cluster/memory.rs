@@ -98,7 +98,7 @@ fn is_unfiltered_and_unsorted(model: &Model, list: &List) -> bool {
 }
 
 fn secret_name<'a>(model: &'a Model, id: &str) -> &'a str {
-    model.cluster.secrets.get(id).map(|secret| secret.name.as_str()).unwrap_or_default()
+    model.cluster.secrets.get(id).map_or_default(|secret| secret.name.as_str())
 }
 
 fn gather(model: &Model, screen_cache: &mut ScreenCache) {

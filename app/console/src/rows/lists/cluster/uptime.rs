@@ -73,7 +73,7 @@ pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize)
     }
 
     let availability_changes =
-        model.screen_cache.availability_changes.get(&node.hostname).map(Vec::as_slice).unwrap_or_default();
+        model.screen_cache.availability_changes.get(&node.hostname).map_or_default(Vec::as_slice);
     let is_drained = node.availability() == Availability::Drain;
     for drain in periods_in_state(is_drained, availability_changes, recorded_period.clone()) {
         track.fill(drain, DRAINED, Tone::Warning);
@@ -94,7 +94,7 @@ pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize)
 /// Draws the node's past outages within `recorded_period`, which ends now, and its current outage if it has one.
 fn draw_outages(track: &mut Track, model: &Model, node: &Node, recorded_period: Range<i64>) {
     let end_ms = recorded_period.end;
-    let changes = model.screen_cache.outages.get(&node.hostname).map(Vec::as_slice).unwrap_or_default();
+    let changes = model.screen_cache.outages.get(&node.hostname).map_or_default(Vec::as_slice);
     // Leave out the current outage, which is drawn below from the node's present state.
     for outage in periods_in_state(false, changes, recorded_period) {
         track.fill(outage, symbol::BROKEN_RULE, Tone::Bad);

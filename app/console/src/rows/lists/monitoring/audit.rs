@@ -68,7 +68,7 @@ pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 /// Counts the audit records in each time interval of the bar chart above the list, and stores the counts in the screen
 /// cache. Only records of the chosen view (changes, everything or refused) are counted.
 fn count_records_per_bar(model: &Model, screen_cache: &mut ScreenCache) {
-    let oldest_ms = model.records().next().map(|oldest| oldest.at_ms).unwrap_or_default();
+    let oldest_ms = model.records().next().map_or_default(|oldest| oldest.at_ms);
     screen_cache.audit_bar_interval = AuditBarInterval::for_history(model.now_ms.saturating_sub(oldest_ms));
     for record in model.records().filter(|record| is_in_view(model, record)) {
         let count =

@@ -219,7 +219,7 @@ fn details(model: &Model, due: &DueItem, secret: Option<&Secret>) -> Details {
     let readers =
         if let About::Secret(id) = &due.about { model.states.granted_service_names(id) } else { String::new() };
     let version = secret.and_then(Secret::current_version);
-    let certificate_names = version.map(|version| version.certificate_names.join(", ")).unwrap_or_default();
+    let certificate_names = version.map_or_default(|version| version.certificate_names.join(", "));
     let renewal = if due.command.is_empty() { plain("nothing to do") } else { fix_command(&due.command) };
     let properties = vec![
         ("when", plain(when)),

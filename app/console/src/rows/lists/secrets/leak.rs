@@ -127,7 +127,7 @@ fn earliest_time_ms(exposure: &Exposure) -> Option<i64> {
 
 /// Builds the table of the services, people and backups that had the leaked value or could read it.
 pub fn holders_table(model: &Model) -> Table<'_> {
-    let exposed = model.screen_cache.exposure.as_ref().map(list_exposed).unwrap_or_default();
+    let exposed = model.screen_cache.exposure.as_ref().map_or_default(list_exposed);
     let layout = HoldersLayout::of(model);
     let columns = layout.drop_hidden_columns(vec![
         Column::new(WHO.heading),

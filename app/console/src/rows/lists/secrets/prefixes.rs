@@ -49,7 +49,7 @@ pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
     let Some(parts) = split_by_prefix(model.secrets.entries(), 0..model.secrets.ids.len()) else { return false };
 
     let selected = list.selected.as_ref().and_then(|id| model.cluster.secrets.get(id));
-    let selected_name = selected.map(|secret| secret.name.to_lowercase()).unwrap_or_default();
+    let selected_name = selected.map_or_default(|secret| secret.name.to_lowercase());
     let mut builder = RowBuilder { model, list, selected_name, keys: Vec::new() };
     builder.add_parts(parts, 0);
     let keys = builder.keys;

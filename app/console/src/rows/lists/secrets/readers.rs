@@ -66,7 +66,7 @@ impl Reader<'_> {
     /// Returns the row key, `SERVICE_ID/TASK_ID/FILE`. For a service in a Docker Swarm, that service's name and the
     /// version of its secret are appended.
     fn key(&self) -> String {
-        let task_id = self.task.map(|task| task.id.as_str()).unwrap_or_default();
+        let task_id = self.task.map_or_default(|task| task.id.as_str());
         let swarm_suffix = match self.in_swarm {
             Some(user) => format!("/{}/{}", user.service.name, user.file_record.version),
             None => String::new(),

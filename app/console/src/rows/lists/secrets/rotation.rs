@@ -184,15 +184,15 @@ pub fn table(model: &Model) -> Table<'_> {
         })
         .with(Column::new("STATE"), |row| plain(row.state_label()))
         .with(Column::new("FILE").optional(2), |row| {
-            row.file().map(|file| tasks::file_state(model, row.task, file)).unwrap_or_default()
+            row.file().map_or_default(|file| tasks::file_state(model, row.task, file))
         })
         .with(Column::new("PROGRAM").optional(3), |row| {
-            row.file().map(|file| tasks::file_read_state(model, row.task, file)).unwrap_or_default()
+            row.file().map_or_default(|file| tasks::file_read_state(model, row.task, file))
         })
         .into_columns_and_cell_builder();
 
     let rotation = rotation_on_screen(model);
-    let tasks = rotation.map(|rotation| tasks_with_progress(model, rotation)).unwrap_or_default();
+    let tasks = rotation.map_or_default(|rotation| tasks_with_progress(model, rotation));
     let progress_by_id: BTreeMap<&str, TaskProgress> =
         tasks.iter().map(|(task, progress)| (task.id.as_str(), *progress)).collect();
     Table::new(

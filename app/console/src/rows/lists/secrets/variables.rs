@@ -130,7 +130,7 @@ impl<'a> Comparison<'a> {
 
 /// Returns the ids of the secrets, such as `prod.DATABASE_URL`, that hold this variable, one for each environment.
 fn secret_ids<'a>(model: &'a Model, variable: &str) -> btree_map::Values<'a, String, String> {
-    model.screen_cache.environments.variables.get(variable).map(BTreeMap::values).unwrap_or_default()
+    model.screen_cache.environments.variables.get(variable).map_or_default(BTreeMap::values)
 }
 
 fn value_size(secret: &Secret) -> Option<u32> {

@@ -144,7 +144,7 @@ fn rotation_progress<'a>(model: &'a Model, service_id: &str) -> Option<&'a Rotat
 type TasksByService<'a> = BTreeMap<&'a str, Vec<&'a Task>>;
 
 fn tasks_of<'a, 'b>(all_tasks: &'b TasksByService<'a>, service: &Service) -> &'b [&'a Task] {
-    all_tasks.get(service.id.as_str()).map(Vec::as_slice).unwrap_or_default()
+    all_tasks.get(service.id.as_str()).map_or_default(Vec::as_slice)
 }
 
 fn status_of(model: &Model, all_tasks: &TasksByService<'_>, service: &Service) -> ServiceStatus {
@@ -491,8 +491,7 @@ pub fn rotation_effect(service: &Service, grant: &Grant) -> String {
 /// verified. For example, `v4 in 2 of 3 tasks`.
 fn in_memory_cell(model: &Model, service: &Service, grant: &Grant) -> Cell {
     let view = &model.cluster;
-    let version =
-        view.secrets.get(&grant.secret_id).map(|secret| grants::effective_version(secret, grant)).unwrap_or_default();
+    let version = view.secrets.get(&grant.secret_id).map_or_default(|secret| grants::effective_version(secret, grant));
     let task_index = grants::ActiveTasks::collect(view, |id| id == service.id);
     let tasks = task_index.of_service(&service.id);
     let verified_count = grants::count_verified_tasks(view, tasks, grant, version);

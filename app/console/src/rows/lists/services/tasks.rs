@@ -192,7 +192,7 @@ fn task_row<'a>(model: &Model, task: &'a Task) -> Row<'a> {
 
 /// Returns the period that time lines cover: the last hour, or the lifetime of the cluster if that is shorter.
 pub fn recent_period(model: &Model) -> Range<i64> {
-    let created_at_ms = model.cluster.cluster.as_ref().map(|cluster| cluster.created_at_ms).unwrap_or_default();
+    let created_at_ms = model.cluster.cluster.as_ref().map_or_default(|cluster| cluster.created_at_ms);
     let start = model.now_ms.saturating_sub(HOUR_MS).max(created_at_ms);
     start..model.now_ms.max(start + 1)
 }

@@ -230,7 +230,7 @@ fn advance_to_stage(transaction: &mut Transaction<'_>, key: &CredentialKey, stag
 
 /// The name of the secret's retire hook, or an empty string if it has none.
 fn hook_name(transaction: &Transaction<'_>, key: &CredentialKey) -> String {
-    transaction.state.retire_hooks().get(&key.secret).map(|hook| hook.name.clone()).unwrap_or_default()
+    transaction.state.retire_hooks().get(&key.secret).map_or_default(|hook| hook.name.clone())
 }
 
 /// Destroys the old version whose credential has stopped working, so that nobody can roll back to it. Keeps the version

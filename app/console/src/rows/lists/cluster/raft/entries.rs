@@ -136,7 +136,7 @@ fn entry_cells(model: &Model, logs: &Logs<'_>, index: u64) -> Vec<Cell> {
     };
     cells![
         plain(format::number(index)).by_number(index),
-        dim(logs.term(index).map(format::number).unwrap_or_default()),
+        dim(logs.term(index).map_or_default(format::number)),
         time,
         stored_on_symbols(logs, index).by_number(logs.holders(index).count()),
         description,

@@ -39,7 +39,7 @@ impl<'a> Log<'a> {
     /// Returns the index of the last entry in this log, as reported by the manager itself or by the leader, whichever
     /// is higher. Returns `None` if neither has reported one.
     pub fn last_index(&self) -> Option<u64> {
-        let self_reported_index = self.manager.status.map(|status| status.last_index).unwrap_or_default();
+        let self_reported_index = self.manager.status.map_or_default(|status| status.last_index);
         let last_index = self_reported_index.max(self.matched_index);
         (last_index > 0).then_some(last_index)
     }
@@ -129,7 +129,7 @@ impl<'a> Logs<'a> {
     /// Whether an entry of this term and index can never be committed. That is so if the committed log has an entry of
     /// another term at that index, or has already reached a later term before that index.
     fn is_abandoned(&self, term: u64, index: u64) -> bool {
-        let committed = self.reference_report.map(|report| report.committed).unwrap_or_default();
+        let committed = self.reference_report.map_or_default(|report| report.committed);
         let Some(committed_term) = self.term(index.min(committed)) else { return false };
         if index <= committed { term != committed_term } else { term < committed_term }
     }

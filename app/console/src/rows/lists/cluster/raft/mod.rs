@@ -198,7 +198,7 @@ fn manager_properties(model: &Model, manager: &Manager<'_>) -> Properties<'stati
     let node = manager.node;
     let mut properties = vec![
         ("state", state_text(model, manager)),
-        ("why", manager.unreachable_reason.map(bad).unwrap_or_default()),
+        ("why", manager.unreachable_reason.map_or_default(bad)),
         ("address", plain(&node.address)),
         ("version", plain(&node.version)),
     ];
