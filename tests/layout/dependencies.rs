@@ -125,7 +125,7 @@ fn locked_versions<'a>(lock: &'a str, package: &str) -> Vec<&'a str> {
 #[test]
 fn known_bad_versions_are_not_used() {
     let lock = std::fs::read_to_string(concat!(env!("CARGO_MANIFEST_DIR"), "/../Cargo.lock")).unwrap();
-    assert_eq!(locked_versions(&lock, "openraft"), ["0.9.25"], "older versions can lose committed data");
+    assert_eq!(locked_versions(&lock, "openraft"), ["0.9.26"], "older versions can lose committed data");
     assert_eq!(locked_versions(&lock, "ratatui-core").len(), 1, "types of two versions of ratatui are not compatible");
     assert_eq!(locked_versions(&lock, "rustls").len(), 1);
     assert!(locked_versions(&lock, "sharks").is_empty(), "RUSTSEC-2024-0398");

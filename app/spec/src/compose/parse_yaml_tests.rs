@@ -42,6 +42,13 @@ fn every_node_has_its_location() {
 }
 
 #[test]
+fn a_quoted_item_may_continue_below_its_dash_as_in_docker() {
+    let root = tree("command:\n  - \"one\n  two\"\n");
+    let Value::List(items) = &root.get("command").unwrap().value else { panic!() };
+    assert_eq!(scalar(&items[0]).text, "one two");
+}
+
+#[test]
 fn a_byte_order_mark_and_quoted_words_are_read() {
     let root = tree("\u{feff}a: \"null\"\nb: !!str 12\nc: ''\nd: |\n  two\n  lines\n");
     assert!(!root.get("a").unwrap().is_null() && !root.get("c").unwrap().is_null());
