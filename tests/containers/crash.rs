@@ -43,5 +43,7 @@ fn a_container_with_a_lease_loses_its_files_and_then_gets_its_grace_period() {
     daemon.kill();
     daemon.start();
     assert_eq!(until("its successor runs", || events(4)), "started\nerased\nstopped\nstarted\n");
-    engine.docker(&["kill", &engine.docker(&["ps", "--quiet"])]);
+    // A container's program can start before the engine lists it as running.
+    let id = until("the engine lists it", || Some(engine.docker(&["ps", "--quiet"])).filter(|id| !id.is_empty()));
+    engine.docker(&["kill", &id]);
 }
