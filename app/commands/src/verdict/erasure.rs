@@ -12,7 +12,7 @@ use wardroom_api::{ClusterView, VersionScope};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, ErasureStatus, swarm};
 use wardroom_view::secrets::{is_stored_by_docker, recreated_after};
-use wardroom_view::{Backend, Capabilities, credentials, format};
+use wardroom_view::{Backend, Capabilities, credentials, format, managers};
 
 use super::keys::{self, KeyProgress};
 use super::{DEFAULT_STALL_TIMEOUT, Verdict, VerdictInputs, leftovers};
@@ -217,7 +217,10 @@ impl<'a> Revocation<'a> {
             // A copy that was written off may still exist, and without the audit log we can't rule one out.
             _ => "",
         };
-        format!("{reference}: revoked and destroyed, {}{assurance}", self.receipts_text())
+        let secret = inputs.view.secrets.get(self.secret_id);
+        let is_on_all = secret.is_none_or(|secret| managers::unreachable_without(inputs.view, secret).is_empty());
+        let scope = if is_on_all { "" } else { " on the reachable managers" };
+        format!("{reference}: revoked and destroyed{scope}, {}{assurance}", self.receipts_text())
     }
 
     /// Returns a verdict while the managers are still replacing their disk keys to shred the value. Returns `None` if

@@ -2,7 +2,7 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{
-    Change, Changes, FileRecord, FileRecordState, Node, NodeState, Object, Role, Rotation, RotationPhase,
+    Change, Changes, FileRecord, FileRecordState, Node, NodeState, Object, Reading, Role, Rotation, RotationPhase,
     RotationProgress, Service, Task, TaskState, UpdateState, UpdateStatus, change, watch_message,
 };
 
@@ -189,6 +189,16 @@ fn a_rotation_is_planned_again_when_the_update_that_it_waits_for_ends() {
     put(&mut play, updating);
     assert_eq!(play.last_job().0, first_job);
     put(&mut play, completed);
+    assert_ne!(play.last_job().0, first_job);
+}
+
+#[test]
+fn a_rotation_is_planned_again_when_a_task_first_reads_its_file() {
+    let mut play = showing((120, 40), cluster());
+    let file = file_record(&play, "api.2", "session_seed");
+    put(&mut play, FileRecord { reading: Reading::Watched.into(), ..file.clone() });
+    let first_job = play.select("session_seed").keys("r").last_job().0;
+    put(&mut play, FileRecord { reading: Reading::Read.into(), ..file });
     assert_ne!(play.last_job().0, first_job);
 }
 

@@ -232,6 +232,13 @@ fn deliver_new_value_step(view: &ClusterView, secret: &Secret, leak: &Exposure) 
         }
     }
 
+    // A task keeps a file that was taken from it until its worker hears of that.
+    let leftovers = view.file_records_of_secret(&secret.id).filter(|file| leak.versions.contains(&file.version));
+    let locations = copies::locations(view, leftovers);
+    if replaced_files == total_files && !locations.is_empty() {
+        return Step::unknown(goal, format!("{} may still have it", copies::abbreviated_list(&locations)));
+    }
+
     let detail = if total_files == 0 {
         "no running task holds the secret".to_owned()
     } else {
@@ -354,8 +361,8 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
         return match leak.destroyed_at_ms {
             None | Some(UNKNOWN_TIME_MS) => Step::done(goal, "it is no longer listed".to_owned()),
             Some(at_ms) => {
-                let when = if leak.versions.len() > 1 { "the last on" } else { "on" };
-                Step::done(goal, format!("{}, {when} {}", leak.version_names(), format_time(at_ms)))
+                // Once all copies are erased, the version only has the time of the last erasure.
+                Step::done(goal, format!("{}, by {}", leak.version_names(), format_time(at_ms)))
             }
         };
     };

@@ -1,6 +1,6 @@
 //! Keeps the plan of a page up to date with its form, and reloads the page when one of its objects changes.
 
-use wardroom_api::v1::{Confidential, UpdateState};
+use wardroom_api::v1::{Confidential, Reading, UpdateState};
 use wardroom_commands::output::{Stage, Transcript};
 use wardroom_commands::secret_value::{self, Addition};
 use wardroom_view::rotations;
@@ -167,8 +167,8 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
     true
 }
 
-/// Counts the unfinished updates and rotations that the plan of a rotation warns about. The plan is outdated once one
-/// of them has ended.
+/// Counts what the plan of a rotation depends on: unfinished updates and rotations, and files that nobody has read. The
+/// plan is outdated once there are fewer.
 pub fn awaited_changes(model: &Model) -> usize {
     let view = &model.cluster;
     let state = model.operation.as_ref().filter(|state| state.running_job.is_none());
@@ -177,6 +177,7 @@ pub fn awaited_changes(model: &Model) -> usize {
     let updates = view.services_granted(secret_id).filter_map(|service| service.update_status.as_ref());
     updates.filter(|update| matches!(update.state(), UpdateState::Updating | UpdateState::RollbackStarted)).count()
         + usize::from(view.rotation_of_secret(secret_id).is_some_and(rotations::is_running))
+        + view.file_records_of_secret(secret_id).filter(|file| file.reading() == Reading::Watched).count()
 }
 
 /// Builds the page again with current data, the same way that it was first opened.
