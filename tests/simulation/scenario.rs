@@ -50,6 +50,8 @@ pub(crate) const ONCE_FAILED: &[(Scenario, &[u64])] = &[
     (Scenario::Plain, &[1_798_874_881_281]),
     // The cluster counted as stable while a restarted worker's inventory was still in the leader's log.
     (Scenario::ForcedRemoval, &[1_799_092_376_496]),
+    // A leader that stepped down never did the purge that it had postponed.
+    (Scenario::ForcedRemoval, &[1_799_407_178_709]),
 ];
 
 impl Scenario {

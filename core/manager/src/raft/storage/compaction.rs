@@ -4,6 +4,7 @@
 //! encrypted with a new data encryption key (DEK).
 
 use std::collections::BTreeMap;
+use std::pin::pin;
 use std::time::Duration;
 
 use tokio::time::{sleep, timeout};
@@ -138,11 +139,24 @@ impl Consensus {
             changes.next().await?;
         }
 
-        self.raft.trigger().purge_log(index).await.map_err(StopReason::from)?;
-        while self.log.indexes().first <= index {
-            changes.next().await?;
+        let mut purged = pin!(async {
+            while self.log.indexes().first <= index {
+                changes.next().await?;
+            }
+            Ok(())
+        });
+        // A leader postpones the purge while it sends those entries to a follower. Raft forgets it at the next
+        // snapshot, so it is requested again.
+        loop {
+            self.raft.trigger().purge_log(index).await.map_err(StopReason::from)?;
+            if let Ok(result) = timeout(RETRY, &mut purged).await {
+                return result;
+            }
+            // A former leader does not resume the purge, and ignores the request until it has a newer snapshot.
+            if !self.is_leader() {
+                self.request_snapshot().await?;
+            }
         }
-        Ok(())
     }
 
     /// Runs `work` if the log and all snapshots are encrypted with the DEK of `epoch`, and returns `None` otherwise. No
