@@ -233,8 +233,8 @@ fn deliver_new_value_step(view: &ClusterView, secret: &Secret, leak: &Exposure) 
     }
 
     // A task keeps a file that was taken from it until its worker hears of that.
-    let leftovers = view.file_records_of_secret(&secret.id).filter(|file| leak.versions.contains(&file.version));
-    let locations = copies::locations(view, leftovers);
+    let unerased = |number: &u32| Copies::find(view, &secret.id, VersionScope::One(*number)).pending;
+    let locations = copies::locations(view, leak.versions.iter().flat_map(unerased));
     if replaced_files == total_files && !locations.is_empty() {
         return Step::unknown(goal, format!("{} may still have it", copies::abbreviated_list(&locations)));
     }
