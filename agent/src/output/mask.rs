@@ -217,11 +217,12 @@ fn spellings(value: &[u8]) -> Vec<SecretBytes> {
     patterns
 }
 
-/// How a value appears in a URL, in JSON, and in the base64 of a longer text, such as `user:VALUE` in an HTTP header.
+/// How a value appears in a URL, in quotes, and in the base64 of a longer text, such as `user:VALUE` in an HTTP header.
 fn embedded_spellings(value: &[u8]) -> BTreeSet<String> {
     let mut texts = BTreeSet::new();
     if let Ok(text) = std::str::from_utf8(value) {
-        texts.extend(url_spellings(text).chain(json_spellings(text)).filter(|escaped| escaped != text));
+        let escaped = url_spellings(text).chain(json_spellings(text)).chain(quoted_spellings(text));
+        texts.extend(escaped.filter(|escaped| escaped != text));
     }
     for offset in 0..3 {
         // Each character has six bits. Those at the ends also depend on the text around the value.
@@ -262,6 +263,18 @@ fn json_spellings(text: &str) -> [String; 4] {
     };
     let ascii = escape(|character| !character.is_ascii());
     [required.to_owned(), ascii.replace('/', "\\/"), ascii, escape(|character| "<>&".contains(character))]
+}
+
+/// How Python's `repr`, a shell's trace, SQL and the encoders of HTML write a value.
+fn quoted_spellings(text: &str) -> impl Iterator<Item = String> {
+    let with_backslashes = |special: &str| -> String {
+        text.chars().flat_map(|plain| special.contains(plain).then_some('\\').into_iter().chain([plain])).collect()
+    };
+    let markup = text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;");
+    let html = [("\"", "'"), ("&quot;", "&#x27;"), ("&quot;", "&#39;"), ("&quot;", "&#039;"), ("&#34;", "&#39;")]
+        .map(|(double, single)| markup.replace('"', double).replace('\'', single));
+    let escaped = ["\\", "\\'", "\\\"$`", "\\ !\"$&'()*,;<>?[]^`{|}"].map(with_backslashes);
+    html.into_iter().chain(escaped).chain([text.replace('\'', "''")])
 }
 
 /// Appends `text` to `patterns`, split into pieces of at most [`PIECE_BYTES`].
@@ -376,6 +389,9 @@ mod tests {
         assert_eq!(hidden(&[b"Pa1s+w/9Zq"], b"pg://app:Pa1s%2Bw%2F9Zq@db"), "pg://app:•••••@db");
         for escaped in ["a/b%21c%22d%C3%A9%20e", "a%2Fb!c%22d%C3%A9+e", r#"a/b!c\"dé e"#, r#"a\/b!c\"d\u00e9 e"#] {
             assert_eq!(hidden(&["a/b!c\"dé e".as_bytes()], escaped.as_bytes()), "•••••", "{escaped}");
+        }
+        for escaped in [r#"a\\b\'c"d$<e"#, r#"a\\b'c\"d\$<e"#, r#"a\\b\'c\"d\$\<e"#, r"a\b&#x27;c&quot;d$&lt;e"] {
+            assert_eq!(hidden(&[br#"a\b'c"d$<e"#], escaped.as_bytes()), "•••••", "{escaped}");
         }
         assert_eq!(hidden(&[b"\xef\xbb\xbfc4n4ry\r\n"], b"c4n4ry"), "•••••");
         for user in ["ab:", "api:", "user:"] {

@@ -7,6 +7,7 @@ use std::ffi::OsString;
 use std::io::Read;
 use std::os::unix::ffi::OsStringExt;
 
+use wardroom_api::scan::tokens_in;
 use wardroom_api::v1;
 use wardroom_commands::arguments::Run;
 use wardroom_report::{Exit, Report, sanitize};
@@ -167,9 +168,13 @@ fn pad_words(text: &str) -> String {
 
 /// Adds a hint about two common mistakes in `--env VAR=NAME`. Users swap the two sides, or they write a plain value
 /// where the secret's name belongs, as they would for Docker's `-e`.
-fn add_env_advice(report: Report, option: &VariableOption, arguments: &Run) -> Report {
+fn add_env_advice(mut report: Report, option: &VariableOption, arguments: &Run) -> Report {
     let flag = option.flag();
     let (left, right) = option.text.split_once('=').unwrap_or((&option.text, ""));
+    if right.contains("://") || tokens_in(right.as_bytes()).next().is_some() {
+        report.message = format!("{flag} {}=… does not name a secret that you can use", sanitize(left));
+        report.hint = None;
+    }
     let looks_swapped = right.starts_with(|first: char| first.is_ascii_uppercase())
         && to_variable_name(right) == right
         && to_variable_name(left) != left;

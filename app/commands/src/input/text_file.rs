@@ -7,6 +7,7 @@ use wardroom_report::Report;
 use zeroize::Zeroizing;
 
 use super::Input;
+use super::secret_value::display_path;
 
 /// The size limit of a file with credentials or certificates.
 const FILE_BYTES_MAX: usize = 1024 * 1024;
@@ -28,5 +29,5 @@ pub fn read(path: &Path, input: &Input) -> Result<Zeroizing<String>, Report> {
 }
 
 fn read_error(path: &Path, reason: &str) -> Report {
-    Report::failure(format!("cannot read {}: {reason}", path.display())).hint("specify a text file")
+    Report::failure(format!("cannot read {}: {reason}", display_path(path))).hint("specify a text file")
 }

@@ -45,7 +45,8 @@ pub fn parse(file: &str, bytes: &[u8], dollar: DollarMode<'_>, problems: &mut Pr
         return Vec::new();
     }
     let bytes = normalize_text(bytes);
-    let Ok(text) = std::str::from_utf8(&bytes) else {
+    // UTF-16 without a byte order mark is valid UTF-8, with a zero in every other byte.
+    let Some(text) = std::str::from_utf8(&bytes).ok().filter(|text| !text.bytes().take(2).any(|byte| byte == 0)) else {
         problems.refuse(&SourceLocation::start_of(&file), "this is not UTF-8 text; save the file as UTF-8");
         return Vec::new();
     };
@@ -59,6 +60,8 @@ pub fn parse(file: &str, bytes: &[u8], dollar: DollarMode<'_>, problems: &mut Pr
     let mut line_number = 1;
     while !remaining.is_empty() {
         let location = SourceLocation { file: Arc::clone(&file), line: line_number, column: 1 };
+        // Files that were joined with `cat` each have a byte order mark.
+        remaining = remaining.trim_start_matches('\u{feff}');
         // A quoted value may span several lines, so count the line breaks that the parser has consumed.
         let from_line_start = remaining;
         let parsed = parse_assignment(&mut remaining, escaped_dollar);
@@ -531,6 +534,7 @@ mod tests {
             (r#"A='it'"'"'s'"#, "it's"),
             (r"A=''\''x'\'", "'x'"),
             ("\u{feff}A=pa$word", "pa$word"),
+            ("\u{feff}# first file\n\u{feff}A=second", "second"),
         ] {
             assert_eq!(value(line).as_deref(), Some(expected), "{line}");
         }
