@@ -434,7 +434,7 @@ fn a_placeholder_replaces_a_value_in_a_docker_swarm_only_once_it_is_allowed() {
     let dir = tempfile::tempdir().unwrap();
     swarm.docker(&["secret", "create", "db", &file(dir.path(), "one")]).ok();
     let rotate = ["secret", "rotate", "db", &file(dir.path(), "vault:db#password"), "--yes"];
-    swarm.run(&rotate).refused(7, &["--label-add wardroom.allow-placeholder=true db`"]);
-    swarm.run(&["secret", "update", "--label-add", "wardroom.allow-placeholder=true", "db"]).ok();
+    swarm.run(&rotate).refused(7, &["--label-add wardroom.allow-placeholder=v1 db`"]);
+    swarm.run(&["secret", "update", "--label-add", "wardroom.allow-placeholder=v1", "db"]).ok();
     swarm.run(&rotate).refused(0, &["a reference to Vault"]);
 }

@@ -40,7 +40,7 @@ pub use keyring::shared::{KeyStore, SharedKeyring};
 pub use keyring::{KeyStatus, Keyring, KeyringError};
 pub use node_key::{NodeKeyError, node_key_epoch};
 pub use password::password;
-pub use placeholder::Placeholder;
+pub use placeholder::{Placeholder, ReplacedSecret};
 pub use process_hardening::KeyMemory;
 pub use random::{OsRandom, Random, SeededRandom};
 pub use secret_bytes::SecretBytes;

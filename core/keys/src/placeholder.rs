@@ -6,8 +6,34 @@ use std::fmt;
 
 use crate::text_encoding::normalize_to_utf8;
 
-/// If a secret has this label with the value `true`, its value is allowed to be a placeholder.
+/// With the value `vN`, this label allows any value to replace version N of a secret. With `true`, it always does.
 const ALLOW_PLACEHOLDER_LABEL: &str = "wardroom.allow-placeholder";
+
+/// A secret whose value is about to be replaced.
+#[derive(Clone, Copy)]
+pub struct ReplacedSecret<'a> {
+    pub name: &'a str,
+    pub labels: &'a BTreeMap<String, String>,
+    /// The current version, if there is one.
+    pub version: Option<u32>,
+}
+
+impl ReplacedSecret<'_> {
+    /// Refuses a new value that has this `problem`, unless the secret's label allows it. The suggested label ends with
+    /// the current version, so that it does not let a later mistake through.
+    pub fn refusal(self, problem: &str) -> Option<String> {
+        let once = self.version.map_or_else(|| "true".to_owned(), |number| format!("v{number}"));
+        let is_allowed =
+            self.labels.get(ALLOW_PLACEHOLDER_LABEL).is_some_and(|value| value == "true" || *value == once);
+        (!is_allowed).then(|| {
+            format!(
+                "the new value {problem}; check where it came from; only if it is right, run `wardroom secret update \
+                 --label-add {ALLOW_PLACEHOLDER_LABEL}={once} {}`, and try again",
+                self.name
+            )
+        })
+    }
+}
 
 /// Something that stands in for a secret value, but is not the value itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -115,38 +141,20 @@ impl Placeholder {
         Some(pattern.kind)
     }
 
-    /// Returns an error message if `new` is a placeholder that must not become the value of the secret `name`.
-    /// A placeholder is a reference to another secret store, or data that another tool still has to decrypt.
+    /// Returns an error message if `new` is a placeholder that must not become the value of the secret.
     ///
     /// A placeholder is accepted if the secret's labels allow it, or if the current value is a placeholder of the same
     /// kind. `current` is `None` if the current value cannot be read.
-    pub fn refusal(
-        new: &[u8],
-        current: Option<&[u8]>,
-        name: &str,
-        labels: &BTreeMap<String, String>,
-    ) -> Option<String> {
+    pub fn refusal(new: &[u8], current: Option<&[u8]>, secret: ReplacedSecret<'_>) -> Option<String> {
         let placeholder = Self::detect(new)?;
-        Self::unless_allowed(&placeholder.to_string(), name, labels)
-            .filter(|_| current.and_then(Self::detect) != Some(placeholder))
+        secret.refusal(&placeholder.to_string()).filter(|_| current.and_then(Self::detect) != Some(placeholder))
     }
 
     /// Like [`Self::refusal`], for what an example file or a failed script has in place of a key. That can be an
     /// ordinary setting, so only ask this if the current value has a password or key.
-    pub fn filler_refusal(new: &[u8], current: &[u8], name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
+    pub fn filler_refusal(new: &[u8], current: &[u8], secret: ReplacedSecret<'_>) -> Option<String> {
         let problem = "looks like null, changeme, a variable, an error or a masked key, and would replace a real key";
-        Self::unless_allowed(problem, name, labels).filter(|_| is_filler(new) && !is_filler(current))
-    }
-
-    /// Refuses a new value that has this `problem`, unless the secret's labels allow placeholders.
-    pub fn unless_allowed(problem: &str, name: &str, labels: &BTreeMap<String, String>) -> Option<String> {
-        labels.get(ALLOW_PLACEHOLDER_LABEL).is_none_or(|value| value != "true").then(|| {
-            format!(
-                "the new value {problem}; check where it came from; only if it is right, run `wardroom secret update \
-                 --label-add {ALLOW_PLACEHOLDER_LABEL}=true {name}`, which turns such checks off until you remove \
-                 the label"
-            )
-        })
+        secret.refusal(problem).filter(|_| is_filler(new) && !is_filler(current))
     }
 }
 
@@ -254,9 +262,11 @@ mod tests {
     fn a_placeholder_replaces_only_one_of_its_kind_or_the_value_of_a_labelled_secret() {
         let is_refused = |current: Option<&[u8]>, label: &str| {
             let labels = [(ALLOW_PLACEHOLDER_LABEL.to_owned(), label.to_owned())].into();
-            Placeholder::refusal(b"op://shop/db/new", current, "db", &labels).is_some()
+            let secret = ReplacedSecret { name: "db", labels: &labels, version: Some(3) };
+            Placeholder::refusal(b"op://shop/db/new", current, secret).is_some()
         };
         assert!(is_refused(Some(b"Zq8vT2mB"), "false") && is_refused(Some(b"ENC[x]"), "") && is_refused(None, ""));
         assert!(!is_refused(Some(b"op://shop/db/old"), "") && !is_refused(Some(b"Zq8vT2mB"), "true"));
+        assert!(!is_refused(Some(b"Zq8vT2mB"), "v3") && is_refused(Some(b"Zq8vT2mB"), "v2"));
     }
 }

@@ -2,7 +2,7 @@
 
 use wardroom_api::ValueCheck;
 use wardroom_ca::{CertificateProblem, ForeignCertificate};
-use wardroom_keys::{Placeholder, SecretBytes, ValueContext};
+use wardroom_keys::{Placeholder, ReplacedSecret, SecretBytes, ValueContext};
 use wardroom_state::command::{Command, NewVersion};
 use wardroom_state::model::ids::{SecretId, VersionId};
 use wardroom_state::model::secret::{EncryptedValue, Secret, Template, ValueExpiry};
@@ -111,20 +111,18 @@ pub(crate) fn replacement_refusal(
     if is_blank(new) && !is_blank(current) {
         return Some("the new value contains only whitespace; check what has produced it".to_owned());
     }
-    let placeholder = Placeholder::refusal(new.expose(), Some(current.expose()), &secret.name, &secret.labels);
+    let placeholder = Placeholder::refusal(new.expose(), Some(current.expose()), replaced(secret));
     let keys = ValueKeys::of(current);
     if placeholder.is_some() || keys.is_empty() || secret.template == Template::Golang {
         return placeholder;
     }
     if let Some(defect) = certificate_defect(new).filter(|_| certificate_defect(current).is_none()) {
-        return Placeholder::unless_allowed(&defect.to_string(), &secret.name, &secret.labels);
+        return replaced(secret).refusal(&defect.to_string());
     }
     if is_cut_off(new) && !is_cut_off(current) {
-        return Placeholder::unless_allowed("ends in the middle of a key or of JSON", &secret.name, &secret.labels);
+        return replaced(secret).refusal("ends in the middle of a key or of JSON");
     }
-    if let Some(refusal) =
-        Placeholder::filler_refusal(trim_value(new).expose(), current.expose(), &secret.name, &secret.labels)
-    {
+    if let Some(refusal) = Placeholder::filler_refusal(trim_value(new).expose(), current.expose(), replaced(secret)) {
         return Some(refusal);
     }
 
@@ -135,7 +133,7 @@ pub(crate) fn replacement_refusal(
     if has_retire_hook && loses_key(current, new) {
         let problem =
             "lacks a key or does not look like a key, and the retire hook would revoke the one that it replaces";
-        return Placeholder::unless_allowed(problem, &secret.name, &secret.labels);
+        return replaced(secret).refusal(problem);
     }
 
     if old_value == OldValue::Erased && !is_rollback && is_damaged(current, new) {
@@ -163,6 +161,10 @@ pub(crate) fn replacement_refusal(
         .then(|| format!("{problem}, so they would not be gone; replace them, or omit --erase-old"))
 }
 
+fn replaced(secret: &Secret) -> ReplacedSecret<'_> {
+    ReplacedSecret { name: &secret.name, labels: &secret.labels, version: secret.current }
+}
+
 /// Like [`replacement_refusal`], for a rotation whose warnings nobody reads: a working certificate is replaced only by
 /// one that works too, and a key not by a message.
 pub(crate) fn unattended_refusal(
@@ -184,8 +186,10 @@ pub(crate) fn unattended_refusal(
     }
     if loses_key(current, new) && is_only_words(new) {
         problem = Some("looks like an error message, and would replace a real key".to_owned());
+    } else if has_emptied_field(current, new) {
+        problem = Some("has an empty field where the current value has a password or key".to_owned());
     }
-    Placeholder::unless_allowed(&problem?, &secret.name, &secret.labels)
+    replaced(secret).refusal(&problem?)
 }
 
 /// Whether the value starts with a word, and has no key, such as `Error: 403 Forbidden`.
@@ -223,22 +227,25 @@ pub(crate) fn loses_key(current: &SecretBytes, new: &SecretBytes) -> bool {
 
 /// Whether `new` has an empty field or a message in place of a key. A key that is merely weaker may be meant.
 fn is_damaged(current: &SecretBytes, new: &SecretBytes) -> bool {
-    let (old_keys, new_keys) = (ValueKeys::of(current), ValueKeys::of(new));
     // An error message may contain an id that looks like a key.
     let is_message = |value: &SecretBytes| {
         let words = value.expose().split(|&byte| byte == b' ');
         matches!(trim_value(value).expose().first(), Some(b'{' | b'<'))
             || words.filter(|word| !word.is_empty() && word.iter().all(u8::is_ascii_alphabetic)).count() >= 2
     };
+    has_emptied_field(current, new) || (is_message(new) && !is_message(current) && ValueKeys::of(current).has_token())
+}
+
+fn has_emptied_field(current: &SecretBytes, new: &SecretBytes) -> bool {
     let empty_fields = |value: &SecretBytes| -> usize {
         let text = [value.expose(), b"\n"].concat();
         let signs = ["\"\"", "''", "null", "=\n", "=\r", ":@"];
         signs.iter().map(|sign| memchr::memmem::find_iter(&text, sign).count()).sum()
     };
     // The lines of a private key may end with `=`, and their number depends on its type.
-    let has_emptied_field =
-        new_keys.len() < old_keys.len() && empty_fields(new) > empty_fields(current) && !has_private_key(new);
-    has_emptied_field || (old_keys.has_token() && is_message(new) && !is_message(current))
+    empty_fields(new) > empty_fields(current)
+        && ValueKeys::of(new).len() < ValueKeys::of(current).len()
+        && !has_private_key(new)
 }
 
 /// Whether a value is only whitespace, such as the line ending that a hook still prints after its command has failed.

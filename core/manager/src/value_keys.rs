@@ -3,12 +3,20 @@
 use std::collections::BTreeSet;
 
 use memchr::memmem;
-use wardroom_api::scan::{decode_private_key, extract_pieces, for_each_decoding, inner_pieces, tokens_in};
+use wardroom_api::scan::{
+    decode_private_key, extract_pieces, for_each_decoding, inner_pieces, named_passwords, tokens_in,
+};
 use wardroom_keys::{SecretBytes, normalize_to_utf8};
 
 /// The passwords and keys in a value.
 pub(crate) struct ValueKeys {
     texts: BTreeSet<Vec<u8>>,
+    /// Those of the `texts` that only their names reveal as passwords. They also occur in other texts by chance.
+    weak: BTreeSet<Vec<u8>>,
+    /// Those of the `texts` that the value calls passwords.
+    named: BTreeSet<Vec<u8>>,
+    /// The value itself, which may be a weak password that another value names.
+    whole: SecretBytes,
     /// The decoded private key in a PEM file, or nothing.
     private_key: SecretBytes,
 }
@@ -24,23 +32,26 @@ impl ValueKeys {
         for piece in decoded {
             let mut tokens = tokens_in(&piece.whole).peekable();
             if tokens.peek().is_none() {
-                texts.insert(piece.whole.iter().copied().filter(|byte| !b"\"'".contains(byte)).collect());
+                texts.insert(without_quotes(&piece.whole));
             }
             texts.extend(tokens.map(<[u8]>::to_vec));
         }
-        Self {
-            texts,
-            private_key: decode_private_key(value.expose()).map_or_default(|der| SecretBytes::new(der.to_vec())),
-        }
+        let passwords = named_passwords(value.expose());
+        let plain_passwords = passwords.iter().filter(|password| tokens_in(password).next().is_none());
+        let named: BTreeSet<_> = plain_passwords.map(|password| without_quotes(password)).collect();
+        let weak = &named - &texts;
+        texts.extend(weak.iter().cloned());
+        let private_key = decode_private_key(value.expose()).map_or_default(|der| SecretBytes::new(der.to_vec()));
+        Self { texts, weak, named, whole: value, private_key }
     }
 
     pub(crate) fn len(&self) -> usize {
         self.texts.len()
     }
 
-    /// The length of all keys together.
+    /// The length of all keys together, or that of the value if it has none.
     pub(crate) fn size(&self) -> usize {
-        self.texts.iter().map(Vec::len).sum()
+        if self.is_empty() { self.whole.len() } else { self.texts.iter().map(Vec::len).sum() }
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -52,9 +63,9 @@ impl ValueKeys {
         self.texts.iter().any(|key| tokens_in(key).next().is_some())
     }
 
-    /// The length of the only key, if that looks random.
-    pub(crate) fn token_length(&self) -> Option<usize> {
-        self.texts.first().filter(|_| self.len() == 1 && self.has_token()).map(Vec::len)
+    /// The only key, if that looks random.
+    pub(crate) fn only_token(&self) -> Option<&[u8]> {
+        self.texts.first().filter(|_| self.len() == 1 && self.has_token()).map(Vec::as_slice)
     }
 
     pub(crate) fn count_unchanged_in(&self, other: &SecretBytes) -> usize {
@@ -65,29 +76,43 @@ impl ValueKeys {
     /// that is merely a part of the next one, such as `Summer2024` and `Summer2024!`, is replaced.
     pub(crate) fn are_all_in(&self, other: &SecretBytes) -> bool {
         let other_keys = Self::of(other);
-        let found = self.found_in(other, &other_keys);
-        let is_kept = |key: &Vec<u8>| other_keys.texts.contains(key) || (found.contains(key) && is_surely_key(key));
-        (!self.is_empty() && self.texts.iter().all(is_kept)) || self.has_private_key_of(&other_keys)
+        let found = self.found_in(&other_keys);
+        let is_kept = |key: &Vec<u8>| other_keys.has_exactly(key) || (found.contains(key) && is_surely_key(key));
+        (!self.is_empty() && self.texts.iter().all(is_kept)) || self.is_one_key_of(&other_keys)
     }
 
     /// Whether revoking these keys may break `other`, because that has all of them, or one that is surely a key.
     pub(crate) fn are_needed_by(&self, other: &SecretBytes) -> bool {
         let other_keys = Self::of(other);
-        let found = self.found_in(other, &other_keys);
+        let found = self.found_in(&other_keys);
         (!self.is_empty() && found.len() == self.len())
             || found.iter().any(|key| is_surely_key(key))
-            || self.has_private_key_of(&other_keys)
+            || self.named.iter().any(|password| other_keys.has_exactly(password))
+            || self.is_one_key_of(&other_keys)
     }
 
-    fn found_in(&self, other: &SecretBytes, other_keys: &Self) -> BTreeSet<&Vec<u8>> {
+    fn has_exactly(&self, key: &[u8]) -> bool {
+        self.texts.contains(key) || self.whole.equals(key)
+    }
+
+    /// Whether the value as a whole is a password or the private key of `other`.
+    fn is_one_key_of(&self, other: &Self) -> bool {
+        other.named.contains(self.whole.expose()) || self.has_private_key_of(other)
+    }
+
+    fn distinctive_texts(&self) -> impl Iterator<Item = &Vec<u8>> {
+        self.texts.difference(&self.weak)
+    }
+
+    fn found_in(&self, other: &Self) -> BTreeSet<&Vec<u8>> {
         // One of the two may have been pasted with something around it, or incompletely.
-        let parts: Vec<_> = other_keys.texts.iter().filter(|part| self.len() == 1 || is_surely_key(part)).collect();
+        let parts: Vec<_> = other.distinctive_texts().filter(|part| self.len() == 1 || is_surely_key(part)).collect();
         let has_part = |key: &&Vec<u8>| parts.iter().any(|part| memmem::find(key, part).is_some());
-        let mut found: BTreeSet<_> = self.texts.iter().filter(has_part).collect();
+        let mut found: BTreeSet<_> = self.texts.iter().filter(|key| has_part(key) || other.has_exactly(key)).collect();
 
         // Hexadecimal keys work in either case.
-        let lowercase_keys: Vec<_> = self.texts.iter().map(|key| (key, key.to_ascii_lowercase())).collect();
-        for_each_decoding(trim_value(other).expose(), &mut |_, text| {
+        let lowercase_keys: Vec<_> = self.distinctive_texts().map(|key| (key, key.to_ascii_lowercase())).collect();
+        for_each_decoding(other.whole.expose(), &mut |_, text| {
             let text = text.to_ascii_lowercase();
             let in_text = lowercase_keys.iter().filter(|(_, lowercase)| memmem::find(&text, lowercase).is_some());
             found.extend(in_text.map(|(key, _)| *key));
@@ -105,6 +130,10 @@ impl ValueKeys {
         let mut common = self.private_key.expose().windows(NUMBER_BYTES_MIN).filter(|part| others.contains(part));
         common.any(|part| !part.is_ascii() && BTreeSet::from_iter(part).len() >= DISTINCT_BYTES_MIN)
     }
+}
+
+fn without_quotes(text: &[u8]) -> Vec<u8> {
+    text.iter().copied().filter(|byte| !b"\"'".contains(byte)).collect()
 }
 
 /// A UUID by itself is usually the id of a tenant or client.
@@ -141,5 +170,36 @@ mod tests {
         }
         assert!(are_all_in("deploy:Blue-Tiger-2041", "[smtp.test]:587 me@a.test:Blue-Tiger-2041"));
         assert!(!are_all_in(key, "sk_B3dVn5Zq8vT2mBx4Kd") && !are_all_in("Summer2024", "Summer2024!"));
+    }
+
+    fn are_needed_by(old: &str, new: &str) -> bool {
+        ValueKeys::of(&SecretBytes::new(old.into())).are_needed_by(&SecretBytes::new(new.into()))
+    }
+
+    #[test]
+    fn a_password_is_recognized_by_its_name_however_weak_it_is() {
+        for password in ["abc123", "postgres", "4711", "Summer2024"] {
+            let forms = [
+                format!(r#"{{"smtpPassword": "{password}", "timeout": 5}}"#),
+                format!("HOST=db\nDB_PASS={password}\n"),
+                format!("postgres://app:{password}@db/shop"),
+                format!("jdbc:mysql://db/shop?password={password}"),
+                format!("{password}\n"),
+            ];
+            for (old, new) in forms.iter().flat_map(|old| forms.iter().map(move |new| (old, new))) {
+                let replaced = new.replace(password, &format!("{password}9x"));
+                assert!(old == new || (are_all_in(old, new) && are_needed_by(old, new)), "{old} in {new}");
+                assert!(!are_all_in(old, &replaced), "{old} in {replaced}");
+            }
+        }
+        assert!(are_all_in(r#"{"pin": 4711, "tries": 3}"#, r#"{"pin": 4711, "tries": 5}"#));
+    }
+
+    #[test]
+    fn a_kept_password_is_needed_although_another_field_looks_like_a_key() {
+        let value = |endpoint: &str, password: &str| format!(r#"{{"endpoint":"{endpoint}","password":"{password}"}}"#);
+        assert!(are_needed_by(&value("eu-1.api.test", "Summer2024"), &value("eu-2.api.test", "Summer2024")));
+        assert!(!are_needed_by(&value("eu-1.api.test", "Summer2024"), &value("eu-1.api.test", "Winter2024")));
+        assert!(!are_needed_by("password=eu", "region=eu\nuse_token=true") && !are_needed_by("use_token=no", "pw=no"));
     }
 }

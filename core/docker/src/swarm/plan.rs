@@ -8,7 +8,7 @@ use tonic::Status;
 use wardroom_api::plural::plural;
 use wardroom_api::v1::{self, CheckLevel, Plan, PlanAction, PlanCheck, PlanStep, value};
 use wardroom_api::{PARKED_CONSTRAINT, StackWarning};
-use wardroom_keys::{Placeholder, hex};
+use wardroom_keys::{Placeholder, ReplacedSecret, hex};
 
 use crate::names::{STACK_LABEL, display_name};
 use crate::objects::{Service, Task};
@@ -318,7 +318,9 @@ pub(super) fn placeholder_refusal(secret: &VersionedSecret, new_value: Option<&v
         return None;
     }
     let Some(value::Source::Bytes(bytes)) = &new_value?.source else { return None };
-    Placeholder::refusal(bytes, None, &secret.name, secret.latest()?.labels())
+    let latest = secret.latest()?;
+    let replaced = ReplacedSecret { name: &secret.name, labels: latest.labels(), version: Some(latest.number) };
+    Placeholder::refusal(bytes, None, replaced)
 }
 
 /// Plans the drain of a node. The plan lists the tasks that stop there, and warns about services that run nowhere else.

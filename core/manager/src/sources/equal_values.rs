@@ -38,9 +38,6 @@ pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<Shared
 /// values that were generated alike.
 fn versions_with_keys(context: &Context, id: &SecretId, version: u32, value: &SecretBytes) -> Vec<(SecretId, u32)> {
     let (keys, equal) = (ValueKeys::of(value), versions_in(context, id, value));
-    if keys.is_empty() {
-        return Vec::new();
-    }
     let keys_size = keys.size();
     let is_candidate = |secret: &SecretId, other: &Version| {
         if secret == id {
@@ -60,8 +57,7 @@ fn versions_with_keys(context: &Context, id: &SecretId, version: u32, value: &Se
 /// Lists the versions in use, of any secret, that have a key of this version in another format or beside other fields.
 /// A retire hook gets the whole value, and may revoke any key in it.
 pub(super) async fn uses_of_keys_in(context: &Context, id: &SecretId, version: u32) -> Vec<Use> {
-    let keys = value_of(context, id, version).map(|value| ValueKeys::of(&value));
-    let Some(keys) = keys.filter(|keys| !keys.is_empty()) else { return Vec::new() };
+    let Some(keys) = value_of(context, id, version).map(|value| ValueKeys::of(&value)) else { return Vec::new() };
 
     let ids: Vec<SecretId> = context.replica.read(|state| state.secrets().keys().cloned().collect());
     let mut uses = Vec::new();
@@ -131,9 +127,12 @@ pub(super) fn versions_in(context: &Context, id: &SecretId, value: &SecretBytes)
     })
 }
 
-/// The fingerprint by which a retired key is recognized in every secret.
-pub(super) fn shared_fingerprint(context: &Context, value: &SecretBytes) -> [u8; 32] {
-    context.keyring.master_key().fingerprint(&context.config.cluster_id, "retired keys", &trim_value(value))
+/// The fingerprints by which a retired key is recognized in every secret: that of the value, and that of the only key
+/// in it, which is the same in every format.
+pub(super) fn shared_fingerprints(context: &Context, value: &SecretBytes) -> BTreeSet<[u8; 32]> {
+    let key = ValueKeys::of(value).only_token().map(|key| SecretBytes::new(key.to_vec()));
+    let fingerprint = |text| context.keyring.master_key().fingerprint(&context.config.cluster_id, "retired keys", text);
+    key.iter().chain([&trim_value(value)]).map(fingerprint).collect()
 }
 
 /// Returns why `value` must not be stored, if the hook of any secret has retired it.
@@ -150,7 +149,9 @@ pub(crate) fn retirement_refusal(context: &Context, value: &SecretBytes) -> Opti
     if context.replica.read(|state| state.retired_keys().is_empty()) {
         return None;
     }
-    let fingerprint = shared_fingerprint(context, value);
-    let when = time::day_and_minute(context.replica.read(|state| state.retired_keys().get(&fingerprint).copied())?);
+    let fingerprints = shared_fingerprints(context, value);
+    let retired_at_ms =
+        context.replica.read(|state| fingerprints.iter().find_map(|key| state.retired_keys().get(key).copied()))?;
+    let when = time::day_and_minute(retired_at_ms);
     Some(format!("this value was retired at its provider on {when} UTC, and no longer works; get a new one"))
 }

@@ -281,8 +281,8 @@ async fn run_retire_hook(context: &Context, key: &CredentialKey, credential: &Cr
             retired.push(bytes);
         }
     }
-    if let Some(fingerprint) = retired.into_iter().next().map(|bytes| equal_values::shared_fingerprint(context, &bytes))
-    {
+    let fingerprints = retired.into_iter().next().map(|bytes| equal_values::shared_fingerprints(context, &bytes));
+    for fingerprint in fingerprints.unwrap_or_default() {
         record(context, CredentialChange::NoteRetired { fingerprint }).await;
     }
     Ok(())

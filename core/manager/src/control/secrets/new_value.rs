@@ -63,8 +63,8 @@ pub(super) fn plan_checks(
     if erase_old || context.replica.read(|state| state.retire_hooks().contains_key(id)) {
         let old_keys = ValueKeys::of(&current);
         let (kept, all) = (old_keys.count_unchanged_in(new_value), old_keys.len());
-        if let (Some(old), Some(new)) = (old_keys.token_length(), ValueKeys::of(new_value).token_length())
-            && new < old
+        if let (Some(old), Some(new)) = (old_keys.only_token(), ValueKeys::of(new_value).only_token())
+            && new.len() < old.len()
             && origin != ValueOrigin::Generated
         {
             let problem = "has a shorter key than the one that will be gone; check that it is complete";

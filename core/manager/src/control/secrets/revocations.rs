@@ -1,6 +1,6 @@
 //! Revokes and removes secrets. Both succeed only once the secret's credentials no longer work.
 
-use wardroom_api::v1;
+use wardroom_api::{MAY_FAIL, v1};
 use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::SecretId;
@@ -67,7 +67,8 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
     let RevokedSecret { id: secret, version, version_index, success_note, untracked_database, is_retry } =
         call.replica.read(|state| RevokedSecret::read(state, &request))?;
     let shared = shared_values::find(&call, &secret, |number| version.is_none_or(|revoked| revoked == number));
-    let warnings = shared_values::warnings(&call, &secret, &shared, "stops working there too");
+    let effect = format!("stops working there too, so its programs{MAY_FAIL}at once");
+    let warnings = shared_values::warnings(&call, &secret, &shared, &effect);
     let plan = call.make_plan(&request.plan_basis, |state, health| {
         let mut plan = plan::revocation(state, state.find_secret(secret.as_str())?, version, request.shred, health)?;
         for text in warnings {
