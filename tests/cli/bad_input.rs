@@ -153,6 +153,20 @@ fn an_unlock_key_as_an_argument_is_refused_and_not_printed() {
     assert_eq!(manager.accept().unwrap_err().kind(), ErrorKind::WouldBlock, "nothing connected");
 }
 
+#[test]
+fn a_value_in_place_of_a_name_or_a_file_is_not_printed() {
+    let demo = Demo::empty(&binary());
+    let value = "Zq8vT2mBx4Kd77LmPq91";
+    for line in [
+        format!("run --env KEY={value} -- true"),
+        format!("run --env URL=postgres://app:{value}@db/shop -- true"),
+        format!("source add pg postgres --endpoint 127.0.0.1:1 --user admin --password-file {value}"),
+    ] {
+        let output = demo.line(&line);
+        assert!(output.code != 0 && !output.err.contains(value), "{}", output.err);
+    }
+}
+
 fn demo_refused(dir: &std::path::Path, code: i32, texts: &[&str]) {
     let output =
         Command::new(binary()).args(["demo", "--headless", "--dir"]).arg(dir).stdin(Stdio::null()).output().unwrap();

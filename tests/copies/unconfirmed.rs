@@ -34,6 +34,32 @@ fn a_copy_on_a_removed_node_is_named_until_an_admin_writes_it_off() {
 }
 
 #[test]
+fn a_value_is_not_erased_while_the_program_that_render_reloads_may_have_rejected_its_successor() {
+    let demo = Demo::empty(&binary());
+    let dir = tempfile::tempdir_in("/dev/shm").unwrap();
+    let (template, file) = (dir.path().join("template"), dir.path().join("file"));
+    std::fs::write(&template, "{{ secret \"db\" }}").unwrap();
+    demo.feed(&["secret", "create", "db", "-"], b"one").ok();
+    let job = format!("{}:{}:true", template.display(), file.display());
+    let mut watching = demo.command(&["render", "--watch", &job]).stderr(Stdio::null()).spawn().unwrap();
+    until("the file is rendered", || file.exists().then_some(()));
+
+    let rotate = |value: &[u8], option| demo.feed(&["secret", "rotate", "db", "-", "--erase-old", option], value);
+    let plan = rotate(b"two", "--plan").out;
+    assert!(plan.contains("v1 is kept until"), "{plan}");
+    rotate(b"two", "--yes").refused(124, &["`wardroom secret revoke db@1`"]);
+    let back = demo.line("secret rollback db --yes").ok();
+    assert!(back.contains("its readers are not watched") && !back.contains("verified"), "{back}");
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "one");
+
+    demo.line("secret rotate db --generate 8 --yes").ok();
+    demo.line("secret revoke db@3 --yes").refused(1, &["db@1"]);
+    demo.line("secret revoke db@1 --yes").ok();
+    rustix::process::kill_process(rustix::process::Pid::from_child(&watching), rustix::process::Signal::TERM).unwrap();
+    exit_of(&mut watching);
+}
+
+#[test]
 fn a_rendered_file_is_erased_while_it_is_watched_and_named_otherwise() {
     let demo = Demo::empty(&binary());
     let dir = tempfile::tempdir_in("/dev/shm").unwrap();

@@ -10,6 +10,9 @@ use serde_json::Value;
 use crate::killed_workers::KilledWorkers;
 use crate::until::{exit_of, until};
 
+/// A script for `run` that prints the secret `$0`. Unlike with `cat`, wardroom does not see that it passes the value on.
+pub const STEAL: &str = "dd status=none if=$WARDROOM_SECRETS_DIR/$0";
+
 /// The binary under test: `WARDROOM_BIN`, or the path that Cargo gave the calling test.
 pub fn binary(from_cargo: &str) -> PathBuf {
     PathBuf::from(std::env::var_os("WARDROOM_BIN").unwrap_or_else(|| from_cargo.into()))
@@ -203,6 +206,11 @@ impl Demo {
             .filter(|task| task["state"] == "running" && task["desired_state"] == "running")
             .map(|task| Path::new(task["secrets_dir"].as_str().unwrap()).join(target))
             .collect()
+    }
+
+    /// Returns a secret's value without becoming one of its users, as a thief does.
+    pub fn steal(&self, secret: &str) -> String {
+        self.run(&["run", "--secret", secret, "--", "sh", "-c", STEAL, secret]).ok()
     }
 
     /// Runs a command with `input` on stdin, the only way to pass a value.

@@ -330,10 +330,10 @@ restore_database() {
     DROP ROLE IF EXISTS $1_1, $1_2; $(cat "$1.sql")"
 }
 
-# print_value SECRET VERSION
+# print_value SECRET VERSION. With `cat`, wardroom would count the test as a user of the value.
 print_value() {
   (exec_on n1 n1 "$WARDROOM" --host "unix://$LAB/n1/socket" run --secret "source=$1@$2" -- \
-    sh -c 'cat "$WARDROOM_SECRETS_DIR/$0"; echo' $1)
+    sh -c 'dd status=none if="$WARDROOM_SECRETS_DIR/$0"; echo' $1)
 }
 
 # --- Backups

@@ -199,7 +199,7 @@ fn a_restored_cluster_does_not_issue_the_password_that_the_old_one_has_issued_si
     let passphrase = b"correct horse battery staple\n";
     demo.feed(&["backup", "create", "--passphrase-file", "-", &file], passphrase).ok();
     rotate(&demo);
-    let url = demo.run(&["run", "--secret", "db", "--", "sh", "-c", "cat $WARDROOM_SECRETS_DIR/db"]).ok();
+    let url = demo.steal("db");
     let logs_in =
         || Command::new(server.program("psql")).args([&url, "-c", "SELECT 1"]).output().unwrap().status.success();
     assert!(logs_in());

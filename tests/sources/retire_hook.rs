@@ -400,7 +400,7 @@ fn the_end_of_a_container_client_is_no_proof() {
         }
         assert!(run.output().unwrap().status.success());
         rotate(&demo, "beta").ok();
-        await_finding(&demo, 1, "a container that was started");
+        await_finding(&demo, 1, "got the value from `run`");
         assert_eq!(retired(&demo), "");
         demo.line("secret revoke key@1 --yes").ok();
         assert_eq!(retired(&demo), "key v1 alpha\n");
@@ -569,9 +569,59 @@ fn a_value_that_has_lost_its_key_does_not_get_the_old_one_retired() {
     }
 
     // The way back has all keys of the broken value, and is allowed nevertheless.
-    demo.line("secret update --retire-after 1h --label-add wardroom.allow-placeholder=true key").ok();
+    rotate(&demo, &value("A", "null")).refused(7, &["--label-add wardroom.allow-placeholder=v2 key`"]);
+    demo.line("secret update --retire-after 1h --label-add wardroom.allow-placeholder=v2 key").ok();
     rotate(&demo, &value("A", "null")).ok();
     demo.line("secret rollback key --yes").ok();
+    // The label has allowed only one value.
+    rotate(&demo, "null").refused(7, &["wardroom.allow-placeholder=v4"]);
+}
+
+#[test]
+fn a_short_password_is_not_retired_after_an_edit_of_another_field() {
+    let demo = demo();
+    let value = |password: &str, port: u16| format!(r#"{{"host":"mail","port":{port},"password":"{password}"}}"#);
+    rotate(&demo, &value("pw1234", 25)).ok();
+    rotate(&demo, &value("pw1234", 587)).refused(7, &["still has every password"]);
+    rotate(&demo, &value("pw5678", 587)).ok();
+    await_destroyed(&demo, 2);
+
+    demo.feed(&["secret", "create", "url", "-"], b"smtp://app:pw5678@mail").ok();
+    rotate(&demo, &value("pw9012", 587)).ok();
+    await_finding(&demo, 3, "the secret url");
+    demo.line("secret revoke key@3 --yes").refused(0, &["the secret url also has the value of v3", "can fail"]);
+}
+
+#[test]
+fn a_retired_key_is_refused_in_another_format() {
+    let demo = demo();
+    rotate(&demo, r#"{"api_key":"sk_A9fK2mQ7xLp4Rt8Wz"}"#).ok();
+    rotate(&demo, r#"{"api_key":"sk_B3dVn5Zq8vT2mBx4Kd"}"#).ok();
+    await_destroyed(&demo, 2);
+    for value in ["sk_A9fK2mQ7xLp4Rt8Wz", r#"{ "api_key": "sk_A9fK2mQ7xLp4Rt8Wz" }"#] {
+        rotate(&demo, value).refused(7, &["was retired at its provider"]);
+    }
+}
+
+#[test]
+fn a_key_that_a_script_has_captured_from_run_stays_valid_until_it_is_revoked() {
+    let demo = demo();
+    assert_eq!(demo.line("run --env KEY=key -- printenv KEY").ok(), "alpha\n");
+    rotate(&demo, "bravo").ok();
+    let finding = await_finding(&demo, 1, "got the value from `run`");
+    assert!(finding.contains("wardroom secret revoke key@1"), "{finding}");
+    assert_eq!(retired(&demo), "");
+    demo.line("secret revoke key@1 --yes").ok();
+    assert_eq!(retired(&demo), "key v1 alpha\n");
+}
+
+#[test]
+fn a_hook_does_not_empty_a_password() {
+    let demo = demo();
+    put_hook(&demo, "make", "printf postgres://app:@db/shop >&3");
+    demo.feed(&["secret", "create", "url", "-"], b"postgres://app:Zq8vT2mB@db/shop").ok();
+    demo.line("secret update --max-age 1s --rotate-hook make url").ok();
+    until("the refusal", || demo.line("status --all").out.contains("has an empty field").then_some(()));
 }
 
 #[test]

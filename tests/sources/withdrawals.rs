@@ -37,7 +37,7 @@ impl Site {
     }
 
     fn url(&self) -> String {
-        self.demo.run(&["run", "--secret", "db", "--", "sh", "-c", "cat $WARDROOM_SECRETS_DIR/db"]).ok()
+        self.demo.steal("db")
     }
 
     fn psql(&self, url: &str, statement: &str) -> Command {

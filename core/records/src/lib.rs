@@ -30,5 +30,5 @@ pub const BOOT_ID_FACT: &str = "boot.id";
 /// How long a replaced credential stays valid, unless its secret sets another time.
 pub const DEFAULT_RETIRE_AFTER_MS: u64 = 3_600_000;
 
-/// The label on the service of a `run` whose program passes its values to containers that outlive it.
-pub const LEAVES_CONTAINERS_LABEL: &str = "wardroom.leaves-containers";
+/// The label on the service of a `run` whose program passes its values to programs that nobody watches.
+pub const PASSES_ON_LABEL: &str = "wardroom.passes-on";

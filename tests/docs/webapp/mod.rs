@@ -6,7 +6,7 @@ mod site;
 
 use std::process::{Command, Stdio};
 
-use harness::process::CommandOutput;
+use harness::process::{CommandOutput, STEAL};
 use harness::skip::skipped;
 use harness::until::until;
 use serde_json::Value;
@@ -133,7 +133,7 @@ fn deploy_again(site: &Site) {
 
 /// An intruder is logged in with the current credentials, and is out when the report says that the leak is closed.
 fn drill_leak(site: &Site) {
-    let url = site.ok("wardroom run --secret db_url -- sh -c 'cat $WARDROOM_SECRETS_DIR/db_url'");
+    let url = site.ok(&format!("wardroom run --secret db_url -- sh -c '{STEAL}' db_url"));
     let login = format!("psql '{url}' -c");
     let mut intruder = site.shell(&format!("{login} 'SELECT pg_sleep(600)'")).stderr(Stdio::null()).spawn().unwrap();
     let sessions = || site.ok("psql -Atc \"SELECT count(*) FROM pg_stat_activity WHERE query ~ '^SELECT pg_sleep'\"");

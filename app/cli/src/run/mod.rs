@@ -9,6 +9,7 @@ mod child;
 mod container;
 mod descendants;
 mod grants;
+mod passing_on;
 pub mod provider;
 mod reload_server;
 pub mod render;
@@ -30,7 +31,8 @@ use std::path::PathBuf;
 use child::Child;
 use container::Container;
 use grants::{EnvVariable, RequiredSecrets};
-use provider::{ProvidedSecrets, SecretProvider};
+use passing_on::{Output, passes_values_on};
+use provider::{ProgramFacts, ProvidedSecrets, SecretProvider};
 use reload_server::ReloadResultServer;
 use render::Rendering;
 use render::reload_pipe::ReloadResultReader;
@@ -68,8 +70,13 @@ async fn run_with_rendering(
     // the rotation back. If the program does not react to new files, use the default server, which has no socket.
     let reacts_to_changes = arguments.on_change.is_some() || rendering.has_watch_option;
     let reload_server = if reacts_to_changes { ReloadResultServer::listen() } else { ReloadResultServer::default() };
+    let program = ProgramFacts {
+        name: program_name(arguments),
+        passes_values_on: !rendering.files_with_command.is_empty()
+            || passes_values_on(&arguments.command, Output::of_this_process()),
+    };
     let (required, mut secrets) = tokio::select! {
-        result = provider.request(arguments, &user, program_name(arguments)) => {
+        result = provider.request(arguments, &user, program) => {
             result.map_err(|report| grants::explain_refused_variable(report, arguments))?
         }
         number = signals.next_fatal() => return Ok(Termination::Signalled(number).pass_to_caller()),

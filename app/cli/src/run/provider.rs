@@ -5,13 +5,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use wardroom_agent::manager_client::{CallFailure, Obstacle};
-use wardroom_agent::reads::CONTAINER_CLIENTS;
 use wardroom_agent::runner::{Runner, RunnerError};
 use wardroom_api::legacy::Feature;
 use wardroom_api::v1::{self, Kind};
-use wardroom_api::{
-    CallError, CallKind, Cause, LEAVES_CONTAINERS_LABEL, NO_LEADER, RENDERED_FILES_LABEL, RESTARTS_LABEL,
-};
+use wardroom_api::{CallError, CallKind, Cause, NO_LEADER, PASSES_ON_LABEL, RENDERED_FILES_LABEL, RESTARTS_LABEL};
 use wardroom_ca::RunnerToken;
 use wardroom_commands::arguments::{OnChange, RenderedFile, Run, Selection};
 use wardroom_commands::connection::endpoint::EnvLookup;
@@ -50,6 +47,14 @@ pub enum SecretProvider<'a> {
     LocalWorker(&'a mut Session),
     /// A temporary worker inside this process, which joins the cluster with this token.
     Runner(RunnerToken),
+}
+
+/// What the managers are told about the program.
+#[derive(Clone, Copy)]
+pub struct ProgramFacts<'a> {
+    pub name: &'a str,
+    /// Whether the values reach programs that nobody watches.
+    pub passes_values_on: bool,
 }
 
 /// The secrets that were requested for one program. They remain available until [`Self::erase`] is called.
@@ -104,7 +109,7 @@ impl<'a> SecretProvider<'a> {
         self,
         arguments: &Run,
         user: &User,
-        program: &str,
+        program: ProgramFacts<'_>,
     ) -> Result<(RequiredSecrets, ProvidedSecrets<'a>), Report> {
         match self {
             Self::LocalWorker(session) => {
@@ -135,7 +140,7 @@ async fn request_for_local_worker(
     session: &mut Session,
     arguments: &Run,
     user: &User,
-    program: &str,
+    program: ProgramFacts<'_>,
 ) -> Result<(RequiredSecrets, TemporaryService), Report> {
     let secret_names = match arguments.env_prefix[..] {
         [] => Vec::new(),
@@ -148,7 +153,7 @@ async fn request_for_local_worker(
     }
 
     let node_id = temporary_service::local_node_id(session).await?;
-    let mut spec = temporary_service::service_spec(program, required.grants.clone(), node_id.as_deref())?;
+    let mut spec = temporary_service::service_spec(program.name, required.grants.clone(), node_id.as_deref())?;
     // List the output files of `render` in a label, so that the managers record them as copies of the secrets.
     if !arguments.renders.is_empty() && session.target.capabilities().keeps_access_history {
         let cluster = session.view(&[Kind::Cluster]).await?.cluster;
@@ -160,8 +165,8 @@ async fn request_for_local_worker(
         }
         spec.labels.insert(RENDERED_FILES_LABEL.to_owned(), copies::recorded_paths(&arguments.renders));
     }
-    if leaves_containers(&arguments.command) {
-        spec.labels.insert(LEAVES_CONTAINERS_LABEL.to_owned(), "true".to_owned());
+    if program.passes_values_on {
+        spec.labels.insert(PASSES_ON_LABEL.to_owned(), "true".to_owned());
     }
     if restarts_on_rotation(arguments) {
         spec.labels.insert(RESTARTS_LABEL.to_owned(), "true".to_owned());
@@ -208,7 +213,7 @@ async fn request_for_runner(
     runner: &Runner,
     arguments: &Run,
     user: &User,
-    program: &str,
+    program: ProgramFacts<'_>,
 ) -> Result<RequiredSecrets, Report> {
     let mut secret_names = Vec::new();
     for prefix in &arguments.env_prefix {
@@ -223,11 +228,11 @@ async fn request_for_runner(
     let request = v1::LendSecretsRequest {
         grants: required.grants.clone(),
         exposes_env: required.exposes_env(),
-        program: program.rsplit('/').next().unwrap_or_default().to_owned(),
+        program: program.name.rsplit('/').next().unwrap_or_default().to_owned(),
         prefix: None,
         rendered_files: copies::recorded_paths(&arguments.renders),
         restarts: restarts_on_rotation(arguments),
-        leaves_containers: leaves_containers(&arguments.command),
+        passes_on: program.passes_values_on,
     };
     runner.call(&request).await.map_err(call_failure)?;
     Ok(required)
@@ -238,19 +243,6 @@ async fn request_for_runner(
 /// This is `false` for `render`, because its command may only tell a server to reload, and connections survive that.
 fn restarts_on_rotation(arguments: &Run) -> bool {
     arguments.on_change == Some(OnChange::Restart) && arguments.renders.is_empty()
-}
-
-/// Whether the command, or its inline script, has Docker's client create containers that outlive it.
-pub(super) fn leaves_containers(command: &[String]) -> bool {
-    let words = command.iter().flat_map(|argument| argument.split_whitespace());
-    let is_client = |word: &str| word.rsplit('/').next().is_some_and(|name| CONTAINER_CLIENTS.contains(&name));
-    let words: Vec<&str> = words.skip_while(|word| !is_client(word)).collect();
-    let has_any = |wanted: &[&str]| words.iter().any(|word| wanted.contains(word));
-    let is_detached = words.iter().any(|word| match word.strip_prefix("--") {
-        Some(name) => name.starts_with("detach"),
-        None => word.starts_with('-') && word.contains('d'),
-    });
-    has_any(&["create", "deploy", "up", "update"]) || is_detached || (has_any(&["run"]) && !has_any(&["--rm"]))
 }
 
 /// Waits until the runner has written all secret files. Fails after a timeout, or if the cluster stops the runner. On

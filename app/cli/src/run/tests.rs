@@ -124,14 +124,3 @@ fn a_run_creates_a_service_with_one_task_without_a_process() {
     let run = spec.run.unwrap();
     assert!(run.command.is_empty() && run.env[0].starts_with("WARDROOM_RUN_PID="), "{:?}", run.env);
 }
-
-#[test]
-fn only_some_commands_of_a_container_client_leave_containers() {
-    let leaves = |script: &str| provider::leaves_containers(&["sh", "-c", script].map(str::to_owned));
-    for script in ["docker run -e K app", "sudo /bin/podman run --rm -itd app", "cd app && docker compose up"] {
-        assert!(leaves(script), "{script}");
-    }
-    for script in ["docker run --rm -e K app", "docker login --password-stdin", "docker build .", "psql -d up"] {
-        assert!(!leaves(script), "{script}");
-    }
-}

@@ -2651,9 +2651,9 @@ pub struct LendSecretsRequest {
     /// the program is restarted for every new value
     #[prost(bool, tag = "6")]
     pub restarts: bool,
-    /// the program passes the values to containers that outlive it
+    /// the program passes the values to programs that nobody watches
     #[prost(bool, tag = "7")]
-    pub leaves_containers: bool,
+    pub passes_on: bool,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LendSecretsResponse {

@@ -10,7 +10,7 @@ use wardroom_state::model::rotation::{Rotation, RotationPhase};
 use wardroom_state::model::secret::{ExpiringVersion, Secret};
 
 use crate::reconcile::decision::Decision;
-use crate::stale_values::is_kept_after_signal;
+use crate::stale_values::{is_kept_after_signal, is_kept_by_unwatched_programs};
 use crate::worklist::Scope;
 
 /// Destroys the old versions of secrets that are due for destruction.
@@ -48,7 +48,10 @@ fn destroy_replaced_versions(state: &State, secret: &Secret) -> Option<Command> 
     let mut versions = Vec::new();
     for version in secret.versions.values().filter(|version| version.number < verified_version && version.is_old()) {
         let is_replaced = replaced_values.contains(&state.fingerprint_ignoring_trim(&secret.id, version));
-        if is_replaced && !is_needed(state, &secret.id, version.number) {
+        if is_replaced
+            && !is_needed(state, &secret.id, version.number)
+            && !is_kept_by_unwatched_programs(state, &secret.id, version.number)
+        {
             versions.push(version.number);
         }
     }

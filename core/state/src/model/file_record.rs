@@ -139,7 +139,7 @@ pub struct MemoryCopy {
     pub hostname: String,
     pub task_name: String,
     pub readers: Readers,
-    /// Whether Docker has stored the value, and gives it to a container again after a reboot.
+    /// Whether Docker or a file may have stored the value, so that a program gets it again after a reboot.
     pub outlives_boot: bool,
     /// The programs that the worker has named, such as `app.service`.
     pub programs: Vec<String>,
@@ -154,8 +154,8 @@ pub enum Readers {
     Host,
     /// The readers of a file that `wardroom render` has written, which nobody watches.
     Rendered,
-    /// The containers that the program of `wardroom run` has started, possibly on another machine.
-    Containers,
+    /// The containers that the program of `wardroom run` has started, or the readers of what it has printed or copied.
+    PassedOn,
 }
 
 impl Readers {
@@ -173,7 +173,7 @@ impl MemoryCopy {
             Readers::Host if self.programs.is_empty() => "an unidentified program".to_owned(),
             Readers::Host => self.programs.join(", "),
             Readers::Rendered => "a reader of a rendered file".to_owned(),
-            Readers::Containers => "a container that was started through `run`".to_owned(),
+            Readers::PassedOn => "a program or container that got the value from `run`".to_owned(),
         };
         format!("{programs} on {}", self.hostname)
     }

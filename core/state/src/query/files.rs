@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use wardroom_records::LEAVES_CONTAINERS_LABEL;
+use wardroom_records::PASSES_ON_LABEL;
 
 use crate::encoding::Feature;
 use crate::model::file_record::{FileRecord, FileRecordKey, MemoryCopy, Readers, Reading};
@@ -38,7 +38,7 @@ impl State {
         let hostname = self.nodes().get(&key.node)?.hostname.clone();
         let readers = match self.services().get(&task.service) {
             Some(service) if service.spec.one_off => {
-                [(RENDERED_FILES_LABEL, Readers::Rendered), (LEAVES_CONTAINERS_LABEL, Readers::Containers)]
+                [(RENDERED_FILES_LABEL, Readers::Rendered), (PASSES_ON_LABEL, Readers::PassedOn)]
                     .into_iter()
                     .find_map(|(label, readers)| service.spec.labels.contains_key(label).then_some(readers))
                     .filter(|readers| self.needs_unwatched_copy(key, *readers, &hostname))
@@ -63,7 +63,7 @@ impl State {
             hostname,
             task_name: task.name.clone(),
             readers,
-            outlives_boot: readers == Readers::Containers,
+            outlives_boot: readers == Readers::PassedOn,
             programs: Vec::new(),
         })
     }

@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{Rotation, RotationPhase, Secret, Service, Task};
+use wardroom_api::{ClusterView, PASSES_ON_LABEL};
 
 use super::reads;
 use crate::{credentials, format, grants, members, rotations, secrets, service_status};
@@ -128,6 +128,8 @@ pub enum Obstacle {
     PinnedBy(String),
     PausedUpdate(String),
     IgnoredSignal(String),
+    /// Holds the version, such as `db@1`.
+    UnwatchedPrograms(String),
     UnreachableNode(String),
     FailingRetireHook(String),
     EnabledAccount(String),
@@ -141,6 +143,11 @@ impl fmt::Display for Obstacle {
             Self::PinnedBy(service) => write!(f, "{service} no longer pins it"),
             Self::PausedUpdate(service) => write!(f, "the paused update of {service} is resumed"),
             Self::IgnoredSignal(service) => write!(f, "{service} reads the new value, which it may have rejected"),
+            Self::UnwatchedPrograms(version) => write!(
+                f,
+                "you have seen the programs of `render` or `run` work with the new value, and run `wardroom secret \
+                 revoke {version}`"
+            ),
             Self::UnreachableNode(node) => write!(f, "{node} is reachable"),
             Self::FailingRetireHook(hook) => write!(f, "the retire hook {hook} succeeds"),
             Self::EnabledAccount(account) => write!(f, "the account {account} is disabled"),
@@ -166,6 +173,10 @@ pub fn obstacles(view: &ClusterView, secret: &Secret, version: u32, now_ms: i64)
         .services_granted(&secret.id)
         .filter_map(|service| service_obstacle(view, service, &secret.id, version, now_ms))
         .collect();
+
+    if has_unwatched_programs(view, secret, version) {
+        obstacles.push(Obstacle::UnwatchedPrograms(format!("{}@{version}", secret.name)));
+    }
 
     for node in view.nodes.values() {
         if members::is_down(node) && node_has_version(view, &node.id, &secret.id, version) {
@@ -211,6 +222,15 @@ fn service_obstacle(
     let mut used = tasks.iter().flat_map(|task| reads::values_in_use(view, task));
     used.any(|file| file.secret_id == secret_id && file.version == version && reads::has_ignored_signal(view, file))
         .then(|| Obstacle::IgnoredSignal(name.to_owned()))
+}
+
+/// Whether a running `run` or `render` has passed the stored version to programs that nobody watches.
+fn has_unwatched_programs(view: &ClusterView, secret: &Secret, version: u32) -> bool {
+    let mut specs = view.services_granted(&secret.id).flat_map(|service| &service.spec);
+    let mut files = view.file_records_of_secret(&secret.id).chain(view.unconfirmed_copies.owned_by(&secret.id));
+    specs.any(|spec| spec.labels.contains_key(PASSES_ON_LABEL))
+        && secrets::is_value_stored(view, &secret.id, version)
+        && files.any(|file| file.version == version && (file.memory.is_some() || secrets::may_be_in_memory(file)))
 }
 
 fn node_has_version(view: &ClusterView, node_id: &str, secret_id: &str, version: u32) -> bool {

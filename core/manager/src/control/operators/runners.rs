@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use wardroom_api::{LEAVES_CONTAINERS_LABEL, RESTARTS_LABEL, v1};
+use wardroom_api::{PASSES_ON_LABEL, RESTARTS_LABEL, v1};
 use wardroom_ca::JoinToken;
 use wardroom_keys::SecretBytes;
 use wardroom_state::State;
@@ -268,8 +268,8 @@ fn runner_service_spec(node: &NodeId, request: v1::LendSecretsRequest) -> v1::Se
     if !request.rendered_files.is_empty() {
         labels.insert(RENDERED_FILES_LABEL.to_owned(), request.rendered_files);
     }
-    if request.leaves_containers {
-        labels.insert(LEAVES_CONTAINERS_LABEL.to_owned(), "true".to_owned());
+    if request.passes_on {
+        labels.insert(PASSES_ON_LABEL.to_owned(), "true".to_owned());
     }
     if request.restarts {
         labels.insert(RESTARTS_LABEL.to_owned(), "true".to_owned());

@@ -1,0 +1,124 @@
+//! Recognizes the commands that hand their values to programs which outlive them. The end of such a command does not
+//! prove that a value is unused.
+
+use rustix::fs::{FileType, fstat};
+use wardroom_agent::reads::CONTAINER_CLIENTS;
+
+/// Programs that print their input, or a part of it.
+const PRINTERS: [&str; 16] = [
+    "awk", "base64", "cat", "cut", "echo", "env", "envsubst", "grep", "head", "jq", "printenv", "printf", "sed",
+    "tail", "tr", "yq",
+];
+/// Programs that copy their input into a file.
+const COPIERS: [&str; 3] = ["cp", "install", "tee"];
+/// Programs that make no use of a value.
+const BYSTANDERS: [&str; 8] = ["[", "cd", "chmod", "chown", "mkdir", "set", "test", "umask"];
+
+/// Where the program's standard output goes.
+#[derive(Clone, Copy, PartialEq)]
+pub(super) enum Output {
+    /// To a terminal or to `/dev/null`.
+    Device,
+    /// To a file or to another program, as in `$(...)`.
+    Captured,
+}
+
+impl Output {
+    pub(super) fn of_this_process() -> Self {
+        let kind = fstat(rustix::stdio::stdout()).map(|status| FileType::from_raw_mode(status.st_mode));
+        if kind == Ok(FileType::CharacterDevice) { Self::Device } else { Self::Captured }
+    }
+}
+
+pub(super) fn passes_values_on(command: &[String], output: Output) -> bool {
+    leaves_containers(command) || only_copies(command, output)
+}
+
+/// Whether the command, or its inline script, has Docker's client create containers that outlive it.
+fn leaves_containers(command: &[String]) -> bool {
+    let words = command.iter().flat_map(|argument| argument.split_whitespace());
+    let words: Vec<&str> = words.skip_while(|word| !CONTAINER_CLIENTS.contains(&file_name(word))).collect();
+    let has_any = |wanted: &[&str]| words.iter().any(|word| wanted.contains(word));
+    let is_detached = words.iter().any(|word| match word.strip_prefix("--") {
+        Some(name) => name.starts_with("detach"),
+        None => word.starts_with('-') && word.contains('d'),
+    });
+    has_any(&["create", "deploy", "up", "update"]) || is_detached || (has_any(&["run"]) && !has_any(&["--rm"]))
+}
+
+/// Whether the command, or its inline script, does nothing with the values but to copy them for somebody else.
+fn only_copies(command: &[String], output: Output) -> bool {
+    let (programs, has_redirection) = match command {
+        [shell, option, script, ..] if shell.ends_with("sh") && option.starts_with('-') && option.ends_with('c') => {
+            (programs_in(script), script.contains('>'))
+        }
+        _ => (Vec::from_iter(program_of(command.iter().map(String::as_str))), false),
+    };
+    let has_any = |wanted: &[&str]| programs.iter().any(|program| wanted.contains(program));
+    let is_tool = |program: &&str| PRINTERS.iter().chain(&COPIERS).chain(&BYSTANDERS).any(|tool| tool == program);
+    let refers_to_value = has_any(&["env", "envsubst", "printenv"])
+        || command.iter().any(|argument| argument.contains('$') || argument.contains("/run/secrets"));
+    let is_kept = has_any(&COPIERS) || (has_any(&PRINTERS) && (output == Output::Captured || has_redirection));
+    programs.iter().all(is_tool) && refers_to_value && is_kept
+}
+
+/// The programs of a script's lists and pipelines.
+fn programs_in(script: &str) -> Vec<&str> {
+    let commands = script.split([';', '|', '\n']).flat_map(|part| part.split("&&"));
+    commands.filter_map(|command| program_of(command.split([' ', '\t', '<', '>']))).collect()
+}
+
+/// The program that a command starts, also through `env` or `exec`.
+fn program_of<'a>(words: impl Iterator<Item = &'a str>) -> Option<&'a str> {
+    let names = words.filter(|word| !word.is_empty() && !word.starts_with('-') && !word.contains('=')).map(file_name);
+    let mut program = None;
+    for name in names {
+        program = Some(name);
+        if !["env", "exec"].contains(&name) {
+            break;
+        }
+    }
+    program
+}
+
+fn file_name(path: &str) -> &str {
+    path.rsplit('/').next().unwrap_or(path)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn passes_on(script: &str, output: Output) -> bool {
+        passes_values_on(&["sh", "-c", script].map(str::to_owned), output)
+    }
+
+    #[test]
+    fn only_some_commands_of_a_container_client_leave_containers() {
+        for script in ["docker run -e K app", "sudo /bin/podman run --rm -itd app", "cd app && docker compose up"] {
+            assert!(passes_on(script, Output::Device), "{script}");
+        }
+        for script in ["docker run --rm -e K app", "docker login --password-stdin", "docker build .", "psql -d up"] {
+            assert!(!passes_on(script, Output::Device), "{script}");
+        }
+    }
+
+    #[test]
+    fn a_printed_value_is_passed_on_unless_it_is_only_looked_at() {
+        for script in ["cat \"$DIR/db\"", "printf %s \"$DB\"", "env | grep DB", "exec jq -r .password </run/secrets/db"]
+        {
+            assert!(passes_on(script, Output::Captured) && !passes_on(script, Output::Device), "{script}");
+        }
+        for script in ["cp $DIR/db /etc/app && chmod 400 /etc/app/db", "envsubst <app.in >app.conf"] {
+            assert!(passes_on(script, Output::Device), "{script}");
+        }
+        assert!(passes_values_on(&["/bin/cat", "/run/secrets/db"].map(str::to_owned), Output::Captured));
+    }
+
+    #[test]
+    fn a_program_that_uses_the_value_itself_passes_nothing_on() {
+        for script in ["psql \"$(cat $DIR/db)\"", "cat $DIR/db | sha256sum", "env A=$DB ./app", "echo ok", "test $DB"] {
+            assert!(!passes_on(script, Output::Captured), "{script}");
+        }
+    }
+}
