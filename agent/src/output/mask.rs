@@ -274,7 +274,8 @@ fn quoted_spellings(text: &str) -> impl Iterator<Item = String> {
     let html = [("\"", "'"), ("&quot;", "&#x27;"), ("&quot;", "&#39;"), ("&quot;", "&#039;"), ("&#34;", "&#39;")]
         .map(|(double, single)| markup.replace('"', double).replace('\'', single));
     let escaped = ["\\", "\\'", "\\\"$`", "\\ !\"$&'()*,;<>?[]^`{|}"].map(with_backslashes);
-    html.into_iter().chain(escaped).chain([text.replace('\'', "''")])
+    let in_bytes = text.as_bytes().escape_ascii().to_string().replace("\\\"", "\"");
+    html.into_iter().chain(escaped).chain([in_bytes.replace("\\'", "'"), in_bytes]).chain([text.replace('\'', "''")])
 }
 
 /// Appends `text` to `patterns`, split into pieces of at most [`PIECE_BYTES`].
@@ -393,6 +394,7 @@ mod tests {
         for escaped in [r#"a\\b\'c"d$<e"#, r#"a\\b'c\"d\$<e"#, r#"a\\b\'c\"d\$\<e"#, r"a\b&#x27;c&quot;d$&lt;e"] {
             assert_eq!(hidden(&[br#"a\b'c"d$<e"#], escaped.as_bytes()), "•••••", "{escaped}");
         }
+        assert_eq!(hidden(&["p\"ä7Qz!".as_bytes()], br#"b'p"\xc3\xa47Qz!'"#), "b'•••••'");
         assert_eq!(hidden(&[b"\xef\xbb\xbfc4n4ry\r\n"], b"c4n4ry"), "•••••");
         for user in ["ab:", "api:", "user:"] {
             let header = STANDARD_NO_PAD.encode(format!("{user}Zq8vT2mBx4Kd77Lm:"));

@@ -160,7 +160,8 @@ impl Placeholder {
 
 fn is_filler(value: &[u8]) -> bool {
     const WORDS: &str = "null undefined none nil false example changeme replaceme todo novalue redacted sensitive \
-                         sensitivevalue masked notfound objectobject concealedby1password system.security.securestring";
+                         sensitivevalue masked notfound password secret \
+                         objectobject concealedby1password system.security.securestring";
     const RESPONSES: [&str; 5] = ["{error:", "{errors:", "{message:", "html", "!doctypehtml"];
     let letters = || value.iter().filter(|byte| !b"\"'<>[]()*-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
     let is_document = value.trim_ascii_start().starts_with(b"{") || value.trim_ascii_start().starts_with(b"<");

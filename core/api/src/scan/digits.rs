@@ -38,13 +38,18 @@ const BASE64_VALUES: [u8; 256] = {
 pub(super) fn decode_runs(text: &[u8], visit: &mut dyn FnMut(&'static str, &[u8])) {
     let mut sextets = Vec::new();
     let mut decoded = Vec::new();
-    for range in find_runs(text, BASE64_RUN_MIN, |byte| BASE64_VALUES[usize::from(byte)] != NOT_A_DIGIT) {
-        let run = &text[range];
+    let mut end = 0;
+    for range in find_runs(text, BASE64_RUN_MIN, is_in_base64) {
+        if range.start < end {
+            continue;
+        }
+        end = end_of_indented_lines(text, range.end);
+        let run = &text[range.start..end];
         sextets.clear();
         sextets.extend(run.iter().map(|byte| BASE64_VALUES[usize::from(*byte)]));
         // A run may be wrapped over several lines. Most are not, and `contains` is faster than `retain`.
         if sextets.contains(&LINE_BREAK) {
-            sextets.retain(|sextet| *sextet != LINE_BREAK);
+            sextets.retain(|sextet| *sextet < LINE_BREAK);
         }
         // Base64 is decoded in groups of four digits, and hex in groups of two.
         for offset in 0..4 {
@@ -62,6 +67,19 @@ pub(super) fn decode_runs(text: &[u8], visit: &mut dyn FnMut(&'static str, &[u8]
             }
         }
     }
+}
+
+fn is_in_base64(byte: u8) -> bool {
+    BASE64_VALUES[usize::from(byte)] != NOT_A_DIGIT
+}
+
+/// Moves the `end` of a run past the lines that continue it after an indentation, as in YAML.
+fn end_of_indented_lines(text: &[u8], mut end: usize) -> usize {
+    while text[end - 1] == b'\n' && matches!(text.get(end), Some(b' ' | b'\t')) {
+        end += text[end..].iter().take_while(|byte| b" \t".contains(byte)).count();
+        end += text[end..].iter().take_while(|byte| is_in_base64(**byte)).count();
+    }
+    end
 }
 
 /// Returns the range of each run of at least `min_length` consecutive bytes that `accepts` returns true for.

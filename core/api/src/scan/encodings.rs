@@ -154,6 +154,14 @@ mod tests {
     }
 
     #[test]
+    fn base64_is_found_across_indented_lines() {
+        let value = "Kp7Qw2Zr9xVn4Lb8TmKp";
+        let encoded = STANDARD.encode(value);
+        let text = format!("data:\n  key: |\n    {}\r\n    {}\n  next: 1\n", &encoded[..20], &encoded[20..]);
+        assert_eq!(forms_of(value, text.as_bytes()), ["base64"]);
+    }
+
+    #[test]
     fn noise_is_hardly_decoded_and_base64_only_once_for_each_grouping() {
         let noise = noise(300_000);
         for (text, times) in [(STANDARD.encode(&noise).into_bytes(), 5), (noise, 2)] {
