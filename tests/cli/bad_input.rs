@@ -167,6 +167,21 @@ fn a_value_in_place_of_a_name_or_a_file_is_not_printed() {
     }
 }
 
+#[test]
+fn a_restart_without_a_revoked_file_is_announced_once() {
+    const RISK: &str = "may ask for no password";
+    let demo = Demo::empty(&binary());
+    demo.line("secret create pw --generate 32").ok();
+    let service = "service create --name db --update-monitor 1s --secret pw -- sh -c";
+    let script = "cat $WARDROOM_SECRETS_DIR/pw >/dev/null; exec sleep 999";
+    demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
+    assert!(demo.line("secret revoke pw --plan").ok().contains(RISK));
+    demo.line("secret revoke pw --yes").refused(0, &[RISK]);
+    assert!(demo.line("secret exposure pw").out.contains(RISK));
+    demo.line("service update --force db").refused(0, &["db can fail without the revoked pw", RISK]);
+    assert!(!demo.line("service update --force db").err.contains(RISK));
+}
+
 fn demo_refused(dir: &std::path::Path, code: i32, texts: &[&str]) {
     let output =
         Command::new(binary()).args(["demo", "--headless", "--dir"]).arg(dir).stdin(Stdio::null()).output().unwrap();

@@ -616,6 +616,44 @@ fn a_key_that_a_script_has_captured_from_run_stays_valid_until_it_is_revoked() {
 }
 
 #[test]
+fn a_value_in_a_variable_keeps_its_key_valid_and_its_leak_open() {
+    let demo = demo();
+    let key = "sk_A9fK2mQ7xLp4Rt8Wz";
+    rotate(&demo, key).ok();
+    demo.feed(&["secret", "create", "plain", "-"], b"Zq8vT2mB").ok();
+    let variables = format!("--env KEY={key} --env URL=postgres://app:Zq8vT2mB@db");
+    demo.line(&format!("service create --name old --replicas 0 {variables} -- true")).ok();
+
+    rotate(&demo, "sk_B3dVn5Zq8vT2mBx4Kd").ok();
+    await_finding(&demo, 2, "the variable KEY of old contains it");
+    demo.line("secret rotate plain --generate 32 --erase-old --yes").ok();
+    let report = || demo.line("secret exposure plain@1 --format json").json();
+    assert!(report()["closed"] == false && report().to_string().contains("URL of old"), "{}", report());
+
+    demo.line("service update --env-rm URL old").ok();
+    assert_eq!(report()["closed"], true);
+    demo.line("service rollback old").ok();
+    assert_eq!(report()["closed"], false);
+    assert!(!retired(&demo).contains(key));
+    demo.line("service rm old").ok();
+    await_destroyed(&demo, 2);
+}
+
+#[test]
+fn a_task_that_only_rereads_its_key_is_named() {
+    let demo = demo();
+    let script =
+        "import os, time\nwhile True: open(os.environ['WARDROOM_SECRETS_DIR'] + '/key').read(); time.sleep(0.1)";
+    if !installed_or_skip("a_task_that_only_rereads_its_key_is_named", "tools", &["/usr/bin/python3"]) {
+        return;
+    }
+    let service = "service create --name web --update-monitor 1s --secret key -- /usr/bin/python3 -c";
+    demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
+    demo.line("secret update --retire-after 1h key").ok();
+    rotate(&demo, "bravo").refused(0, &["web has reread the file, and was not restarted"]);
+}
+
+#[test]
 fn a_hook_does_not_empty_a_password() {
     let demo = demo();
     put_hook(&demo, "make", "printf postgres://app:@db/shop >&3");

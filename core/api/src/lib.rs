@@ -55,7 +55,7 @@ pub use version_scope::VersionScope;
 pub use view::{ClusterView, Grouped};
 pub use wardroom_records::finding::{FormerAccess, Severity};
 pub use wardroom_records::node::{NodeMessage, RunnerHostname};
-pub use wardroom_records::plan::{MAY_FAIL, NO_READY_NODE, OUTAGE, StackWarning, ValueCheck};
+pub use wardroom_records::plan::{MAY_FAIL, NO_READY_NODE, OUTAGE, StackWarning, ValueCheck, WITHOUT_FILE};
 pub use wardroom_records::rotation::RotationMessage;
 pub use wardroom_records::swarm::{LostSwarmNode, StuckRollback};
 pub use wardroom_records::task::{ProgramHealth, TaskActivity};

@@ -11,6 +11,8 @@ pub const OUTAGE: &str = " is down while ";
 pub const NO_READY_NODE: &str = "no active node meets its constraints; see `wardroom node ls`";
 /// Follows the name of the service in each warning that the rotation can break its program unnoticed.
 pub const MAY_FAIL: &str = " can fail ";
+/// Ends each warning that a program starts without a revoked file.
+pub const WITHOUT_FILE: &str = "a server that starts without its file may ask for no password";
 const NEW_VALUE: &str = "the new value ";
 const NEXT_STACK_DEPLOY: &str = ": the next `docker stack deploy` ";
 

@@ -80,6 +80,12 @@ pub fn awaits_value(view: &ClusterView, secret: &wardroom_api::v1::Secret) -> bo
     secret.current == 0 && grants.any(|grant| grant.secret_id == secret.id)
 }
 
+/// Whether a revocation has taken this file from its service, so that a new task starts without it.
+pub fn has_lost_grant(view: &ClusterView, file: &wardroom_api::v1::FileRecord) -> bool {
+    let service = view.service_named(wardroom_api::service_of(&file.task_name));
+    service.is_some_and(|service| service.revoked_grants.iter().any(|grant| grant.target == file.target))
+}
+
 /// The name of a service that would lose its file if this version were revoked.
 pub(crate) fn service_that_pins<'a>(view: &'a ClusterView, secret_id: &str, version: u32) -> Option<&'a str> {
     let mut specs = view.services.values().flat_map(|service| &service.spec);

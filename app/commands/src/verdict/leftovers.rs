@@ -5,11 +5,12 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use wardroom_api::VersionScope;
+use wardroom_api::WITHOUT_FILE;
 use wardroom_api::v1::{CredentialStage, Secret};
 use wardroom_report::{Exit, Report};
 use wardroom_view::backups::{self, BackupWithValue};
 use wardroom_view::exposure::remains;
-use wardroom_view::grants::awaits_value;
+use wardroom_view::grants::{awaits_value, has_lost_grant};
 use wardroom_view::{Capabilities, copies, credentials, format, managers, secrets};
 
 use super::{Verdict, VerdictInputs};
@@ -121,6 +122,8 @@ pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, se
         let is_blocked = inputs.view.secrets.get(secret_id).is_some_and(|secret| awaits_value(inputs.view, secret));
         let condition = if is_blocked {
             ", but new tasks wait until the secret has a value".to_owned()
+        } else if restartable.iter().any(|file| has_lost_grant(inputs.view, file)) {
+            format!("; grant a new secret first, because {WITHOUT_FILE}")
         } else if restartable.iter().any(|file| copies::reads::has_ignored_signal(inputs.view, file)) {
             format!(", but {}", copies::reads::CHECK_BEFORE_RESTART)
         } else {

@@ -188,8 +188,35 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     }
     if !erases_old {
         note_working_credential(&mut verdict, view, rotation);
+        warn_of_tasks_that_only_reread(&mut verdict, view, rotation);
     }
     verdict
+}
+
+/// With `on-change=auto`, only the rotation shows which programs reread the file instead of being restarted.
+fn warn_of_tasks_that_only_reread(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::Rotation) {
+    let v1::Rotation { secret_id, from, to, .. } = rotation;
+    let mut withdrawals = view.secrets.get(secret_id).into_iter().flat_map(credentials::pending_withdrawals);
+    if !withdrawals.any(|credential| credential.version == *from) {
+        return;
+    }
+    let readers_of = |version: u32| -> BTreeSet<(&str, &str)> {
+        let files = view.file_records_of_secret(secret_id).filter(|file| file.version == version);
+        let read = files.filter(|file| file.reading() == v1::Reading::Read);
+        read.map(|file| (wardroom_api::service_of(&file.task_name), file.task_id.as_str())).collect()
+    };
+    let services: BTreeSet<&str> = (&readers_of(*from) & &readers_of(*to)).iter().map(|(name, _)| *name).collect();
+    for spec in services.into_iter().filter_map(|name| view.service_named(name)?.spec.as_ref()) {
+        let is_automatic = |grant: &v1::Grant| grant.secret_id == *secret_id && grant.on_change() == v1::OnChange::Auto;
+        if spec.executor() != v1::Executor::Files && spec.grants.iter().any(is_automatic) {
+            let text = format!(
+                "{} has reread the file, and was not restarted; if a part of it keeps v{from}, restart it before that \
+                 is withdrawn, and grant the secret with on-change=restart",
+                spec.name
+            );
+            verdict.note(NoteLevel::Warning, text);
+        }
+    }
 }
 
 /// Adds a note if the database account or key that the rotation replaced still works. Otherwise a user who tries it

@@ -860,6 +860,18 @@ pub struct Secret {
     /// on a Docker Swarm: a wardroom cluster keeps it there, and only that can change it
     #[prost(bool, tag = "25")]
     pub is_synced: bool,
+    #[prost(message, repeated, tag = "26")]
+    pub shared_variables: ::prost::alloc::vec::Vec<SharedVariable>,
+}
+/// A variable of a service that contained `version`, when that was revoked or told to be erased, and is unchanged.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharedVariable {
+    #[prost(uint32, tag = "1")]
+    pub version: u32,
+    #[prost(string, tag = "2")]
+    pub service_name: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub name: ::prost::alloc::string::String,
 }
 /// A version of another secret that had the same value as `version`, when that was revoked or told to be erased.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -6,7 +6,7 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::credential::{Identity, Use};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::{SharedValue, Version};
+use wardroom_state::model::secret::{SharedValue, SharedVariable, Version};
 use wardroom_view::time;
 
 use crate::context::Context;
@@ -32,6 +32,18 @@ pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<Shared
             .filter(|shared| state.version_with_value(&shared.other_secret, shared.other_version).is_some());
         used.into_iter().chain(kept).take(OTHERS_MAX).collect()
     })
+}
+
+/// Lists the variables of services that contain this version.
+pub(crate) fn variables(context: &Context, id: &SecretId, version: u32) -> Vec<SharedVariable> {
+    let Some(keys) = value_of(context, id, version).map(|value| ValueKeys::of(&value)) else { return Vec::new() };
+    let services = context.replica.read(|state| state.services().clone());
+    let entries = services.values().flat_map(|service| service.spec.run.env.iter().map(move |entry| (service, entry)));
+    entries
+        .filter(|(_, entry)| keys.are_all_in(&SecretBytes::new(entry.as_bytes().to_vec())))
+        .take(OTHERS_MAX)
+        .map(|(service, entry)| SharedVariable { version, service: service.id.clone(), entry: entry.clone() })
+        .collect()
 }
 
 /// Only the secret's own later versions, and values that are longer than the keys, are decrypted. That spares the many

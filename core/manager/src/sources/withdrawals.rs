@@ -106,6 +106,11 @@ pub(super) async fn record(context: &Context, change: CredentialChange) -> bool 
 /// was committed gives `true`.
 pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
     if context.replica.read(|state| state.credential(key).is_some_and(Credential::must_keep_working)) {
+        // Once they are recorded, they count as uses.
+        let variables = equal_values::variables(context, &key.secret, key.version);
+        if !variables.is_empty() {
+            return record(context, CredentialChange::NoteVariables { secret: key.secret.clone(), variables }).await;
+        }
         let values = equal_values::find(context, &key.secret, key.version);
         let mut uses: Vec<Use> = context.replica.read(|state| {
             values.iter().filter_map(|shared| equal_values::as_use(state, shared, context.time.now_ms(state))).collect()

@@ -8,7 +8,7 @@ use wardroom_records::task::ProgramHealth;
 use super::transaction::Transaction;
 use crate::encoding::Feature;
 use crate::model::ids::{SecretId, ServiceId, TaskId};
-use crate::model::service::{RevokedGrant, RevokedGrants, ServiceSpec};
+use crate::model::service::{Executor, RevokedGrant, RevokedGrants, ServiceSpec};
 use crate::model::task::TaskStatus;
 use crate::store::State;
 use crate::store::indexes::REVOKED_GRANTS;
@@ -48,9 +48,13 @@ pub(super) fn note_revocation(transaction: &mut Transaction<'_>, id: &ServiceId,
 
 /// Call it when an update replaces the service's spec with `new`.
 pub(super) fn note_update(transaction: &mut Transaction<'_>, id: &ServiceId, new: &ServiceSpec) {
+    let restarts_programs = new.run.executor != Executor::Files && new.run != transaction.state.services()[id].spec.run;
     edit(transaction, id, |grants| {
         grants.previous.clone_from(&grants.current);
         grants.current.retain(|target, _| new.grants.iter().all(|grant| grant.target != *target));
+        for grant in grants.current.values_mut() {
+            grant.is_needed &= !restarts_programs;
+        }
     });
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::credential::{CredentialKey, DatabaseCheck, Identity, Use};
 use crate::model::ids::{SecretId, VersionId};
-use crate::model::secret::SharedValue;
+use crate::model::secret::{SharedValue, SharedVariable};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CredentialChange {
@@ -50,6 +50,8 @@ pub enum CredentialChange {
     NoteRetired { fingerprint: [u8; 32] },
     /// Records that other secrets have values of this one.
     NoteShared { secret: SecretId, values: Vec<SharedValue> },
+    /// Records that variables of services contain values of this secret.
+    NoteVariables { secret: SecretId, variables: Vec<SharedVariable> },
 }
 
 impl CredentialChange {
@@ -63,7 +65,8 @@ impl CredentialChange {
             | Self::NoteUnreached { .. }
             | Self::NoteCheck { .. }
             | Self::NoteRetired { .. }
-            | Self::NoteShared { .. } => 9,
+            | Self::NoteShared { .. }
+            | Self::NoteVariables { .. } => 9,
             _ => 8,
         }
     }
@@ -75,6 +78,7 @@ fn format_of_use(reason: &Use) -> u8 {
         | Use::LostCopy { .. }
         | Use::OtherSecret { .. }
         | Use::RemovedSecret { .. }
+        | Use::Variable { .. }
         | Use::NoSuccessor
         | Use::TimeToGoBack { .. } => 9,
         _ => 8,

@@ -173,6 +173,11 @@ pub enum Use {
         version: u32,
         location: String,
     },
+    /// The variable `name` of the service contains the value.
+    Variable {
+        service: String,
+        name: String,
+    },
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use crate::model::credential::{AccountNotes, Credential, CredentialKey, DatabaseCheck, Identity, Kind, Stage};
 use crate::model::ids::SecretId;
-use crate::model::secret::{Secret, SharedValue};
+use crate::model::secret::{Secret, SharedValue, SharedVariable};
+use crate::model::service::Service;
 use crate::refusal::Refusal;
 use crate::store::State;
 
@@ -69,6 +70,14 @@ impl State {
 
     pub fn shared_values(&self, secret: &SecretId) -> impl Iterator<Item = &SharedValue> {
         self.secrets.shared_values.get(secret).into_iter().flatten()
+    }
+
+    /// The variables that are known to contain an old value of the secret, with their services.
+    pub fn shared_variables(&self, secret: &SecretId) -> impl Iterator<Item = (&SharedVariable, &Service)> {
+        self.secrets.shared_variables.get(secret).into_iter().flatten().filter_map(|variable| {
+            let service = self.services().get(&variable.service)?;
+            service.spec.run.env.contains(&variable.entry).then_some((variable, service))
+        })
     }
 
     /// When each key was retired, by a fingerprint that is the same in all secrets.

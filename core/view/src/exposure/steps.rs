@@ -24,6 +24,7 @@ pub enum Goal {
     Erased,
     RemovedFromContainers,
     NotShared,
+    NotInVariables,
     Disabled,
     Disconnected,
     NoOtherAccess,
@@ -43,6 +44,7 @@ impl Goal {
             Self::Erased => "every worker has confirmed the erasure",
             Self::RemovedFromContainers => "no container has the value",
             Self::NotShared => "no other secret has the value",
+            Self::NotInVariables => "no variable of a service has the value",
             Self::Disabled => "its database account is disabled",
             Self::Disconnected => "the account's sessions have ended",
             Self::NoOtherAccess => "the account has no other way in",
@@ -62,6 +64,7 @@ impl Goal {
             Self::Erased => ("Erase it on the workers", "Erased on the workers"),
             Self::RemovedFromContainers => ("Remove it from the containers", "Removed from the containers"),
             Self::NotShared => ("Replace it in other secrets", "In no other secret"),
+            Self::NotInVariables => ("Remove it from variables", "In no variable"),
             Self::Disabled => ("Disable the account", "Account disabled"),
             Self::Disconnected => ("End its sessions", "Sessions ended"),
             Self::NoOtherAccess => ("End its other access", "No other access"),
@@ -158,6 +161,7 @@ pub(super) fn steps_to_close(view: &ClusterView, secret: &Secret, leak: &Exposur
         }
     }
     steps.extend(other_secrets_step(view, secret, leak));
+    steps.extend(variables_step(secret, leak));
     steps.extend(credential_steps::withdrawal_steps(view, secret, &leak.credentials));
     if let Some(warning) = credentials::unmanaged_warning(secret, |number| leak.versions.contains(&number)) {
         steps.push(Step::unknown(Goal::Withdrawn, warning));
@@ -296,7 +300,9 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
         step.detail = format!("{}; give the secret a new value, or stop that", step.detail);
         (step.command, step.is_rotation) = (format!("wardroom secret rotate {}", secret.name), true);
     } else if let Some(service) = services.first() {
-        if files.iter().any(|file| copies::reads::has_ignored_signal(view, file)) {
+        if files.iter().any(|file| grants::has_lost_grant(view, file)) {
+            step.detail = format!("{}; grant a new secret first, because {}", step.detail, wardroom_api::WITHOUT_FILE);
+        } else if files.iter().any(|file| copies::reads::has_ignored_signal(view, file)) {
             step.detail = format!("{}; {}", step.detail, copies::reads::CHECK_BEFORE_RESTART);
         }
         step.command = format!("wardroom service update --force {service}");
@@ -438,6 +444,18 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
         details.push(format!("may still be in {}", list_locations(view, lost)));
     }
     Step { summary: Some(summary), evidence, ..Step::pending(goal, details.join("; ")) }
+}
+
+/// The step for variables of services that still contain the leaked value.
+fn variables_step(secret: &Secret, leak: &Exposure) -> Option<Step> {
+    let variables: Vec<_> =
+        secret.shared_variables.iter().filter(|variable| leak.versions.contains(&variable.version)).collect();
+    let first = variables.first()?;
+    let names = Vec::from_iter(variables.iter().map(|found| format!("{} of {}", found.name, found.service_name)));
+    let names = copies::abbreviated_list(&names);
+    let detail = format!("it is also in {names}; have the program read a secret's file, and remove the variable");
+    let command = format!("wardroom service inspect {}", first.service_name);
+    Some(Step { command, ..Step::pending(Goal::NotInVariables, detail) })
 }
 
 /// The step for other secrets that still store the leaked value, or whose programs may have it.

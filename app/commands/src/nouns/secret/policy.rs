@@ -261,8 +261,8 @@ fn update_warnings(secret: &v1::Secret, request: &v1::UpdateSecretRequest) -> Ve
         .schedule
         .as_ref()
         .is_some_and(|schedule| matches!(schedule.source, Some(v1::schedule::Source::Generate(_))));
-    if generates && secret.retire_hook.is_some() && secret.current_version().is_some_and(|version| !version.generated) {
-        warnings.push(format!("the provider of {name} will not know a generated key; use --rotate-hook"));
+    if generates && secret.current_version().is_some_and(|version| !version.generated) {
+        warnings.push(format!("a provider or database of {name} will not know a generated key; use --rotate-hook"));
     }
 
     // A daemon that is down could not erase the files in time, so it keeps none.

@@ -6,9 +6,9 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
-use wardroom_api::NO_READY_NODE;
 use wardroom_api::v1::{self, Kind};
 use wardroom_api::{CallKind, Cause};
+use wardroom_api::{NO_READY_NODE, WITHOUT_FILE};
 use wardroom_report::{Exit, Report};
 use wardroom_view::format::service_name;
 use wardroom_view::plan_text::GrantEdit;
@@ -55,7 +55,8 @@ pub async fn update_with_retry(
         let may_replace = service.spec.as_ref().is_some_and(|old| old.run != spec.run || old.grants != spec.grants);
         if (moves || may_replace) && session.target.capabilities().checks_plans {
             let effects = session.leader_plan(&message, Kind::Service, reference).await.unwrap_or_default();
-            warnings.extend(effects.outages().filter(|text| moves || text.contains(NO_READY_NODE)));
+            let is_unexpected = |text: &String| moves || text.contains(NO_READY_NODE) || text.contains(WITHOUT_FILE);
+            warnings.extend(effects.outages().filter(is_unexpected));
         }
         let ask = Ask::on_terminal_if(takes_over || !warnings.is_empty());
         // That an update replaces tasks is expected, but not that it restarts a program of the host.

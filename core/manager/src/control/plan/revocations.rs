@@ -1,10 +1,10 @@
 //! Plans the revocation of a secret or of one version.
 
 use wardroom_api::v1::{CheckLevel, PlanAction};
-use wardroom_api::{MAY_FAIL, OUTAGE};
+use wardroom_api::{MAY_FAIL, OUTAGE, WITHOUT_FILE};
 use wardroom_state::State;
 use wardroom_state::model::secret::{Secret, Version, VersionState};
-use wardroom_state::model::service::Service;
+use wardroom_state::model::service::{Executor, Service, ServiceSpec};
 use wardroom_state::refusal::Refusal;
 
 use crate::control::plan::cluster::Managers;
@@ -132,6 +132,8 @@ fn add_service_revocation(
             let text = format!("{name}{MAY_FAIL}or have no password, unless its reload command checks for the file");
             plan.add_check(CheckLevel::Warn, text);
         }
+    } else if requested_version.is_none() && restarts_by_itself(&service.spec) && !has_warned_of_restarts(plan) {
+        plan.add_check(CheckLevel::Warn, format!("tasks restart without the secret, and {WITHOUT_FILE}"));
     }
 
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
@@ -140,6 +142,14 @@ fn add_service_revocation(
             plan.add_step(PlanAction::Cut, subject, "its file is erased too, and no new task starts without the value");
         }
     }
+}
+
+fn restarts_by_itself(spec: &ServiceSpec) -> bool {
+    spec.run.executor != Executor::Files && !spec.run.executor.is_swarm() && !wire::runs_once(spec)
+}
+
+fn has_warned_of_restarts(plan: &Plan) -> bool {
+    plan.proto.checks.iter().any(|check| check.text.ends_with(WITHOUT_FILE))
 }
 
 fn contains_version(versions: &[&Version], number: u32) -> bool {

@@ -3,8 +3,8 @@
 use std::cmp::Ordering;
 use std::collections::BTreeSet;
 
-use wardroom_api::Insertion;
 use wardroom_api::v1::{CheckLevel, PlanAction};
+use wardroom_api::{Insertion, MAY_FAIL, WITHOUT_FILE};
 use wardroom_state::State;
 use wardroom_state::command::ServiceUpdate;
 use wardroom_state::model::service::{
@@ -273,6 +273,17 @@ impl<'a> SpecUpdate<'a> {
         }
     }
 
+    fn warn_about_revoked_files(&self, plan: &mut Plan) {
+        let ServiceSpec { name, run, .. } = self.new_spec;
+        if run.executor == Executor::Files || run.executor.is_swarm() {
+            return;
+        }
+        let revoked = self.state.revoked_grants(&self.service.id);
+        for (target, _) in revoked.filter(|(target, grant)| grant.is_needed && !has_target(self.new_spec, target)) {
+            plan.add_check(CheckLevel::Warn, format!("{name}{MAY_FAIL}without the revoked {target}; {WITHOUT_FILE}"));
+        }
+    }
+
     /// Warns about added secrets that have no value, and about removed files that running programs have read.
     fn add_grant_warnings(&self, plan: &mut Plan) {
         for grant in self.added_grants.iter().filter(|grant| self.state.granted_version(grant).is_none()) {
@@ -283,6 +294,7 @@ impl<'a> SpecUpdate<'a> {
 
         // With a new run spec, all tasks are replaced, so no running program loses a file.
         if self.service.spec.run != self.new_spec.run {
+            self.warn_about_revoked_files(plan);
             return;
         }
         for grant in self.removed_grants.iter().filter(|grant| !has_target(self.new_spec, &grant.target)) {

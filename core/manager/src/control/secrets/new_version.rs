@@ -6,7 +6,7 @@ use wardroom_state::State;
 use wardroom_state::command::{Command, RotateSecret};
 use wardroom_state::model::ids::{RotationId, SecretId, VersionId};
 use wardroom_state::model::rotation::RotationCause;
-use wardroom_state::model::secret::{SharedValue, Template};
+use wardroom_state::model::secret::Template;
 use wardroom_state::refusal::{Noun, Refusal};
 
 use super::shared_values;
@@ -251,7 +251,7 @@ fn fingerprint_as_used_before(call: &Call, id: &SecretId, value: &RotationValue)
 }
 
 /// Finds the current value in other secrets, if the rotation is going to erase or withdraw it.
-fn shared_current_value(call: &Call, id: &SecretId, request: &v1::RotateSecretRequest) -> Vec<SharedValue> {
+fn shared_current_value(call: &Call, id: &SecretId, request: &v1::RotateSecretRequest) -> shared_values::Elsewhere {
     let ending = call.replica.read(|state| {
         state.secrets().get(id)?.current.filter(|number| request.erase_old || state.has_working_credential(id, *number))
     });
@@ -297,7 +297,7 @@ fn prepare_rotation(
     if request.erase_old {
         call.require(NeedsUpgrade::EraseOld)?;
         commands.push(Command::EraseOld { rotation: id.clone() });
-        commands.extend(shared_values::record_command(
+        commands.extend(shared_values::record_commands(
             call,
             &secret.id,
             shared_current_value(call, &secret.id, request),

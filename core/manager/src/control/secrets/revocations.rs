@@ -84,7 +84,7 @@ pub(crate) async fn revoke(call: Call, request: v1::RevokeSecretRequest) -> Call
         None => identities::track_before_revoke(&call, &secret),
         Some(_) => identities::track_stored_versions(&call, &secret),
     };
-    commands.extend(shared_values::record_command(&call, &secret, shared));
+    commands.extend(shared_values::record_commands(&call, &secret, shared));
     if request.shred {
         commands.push(Command::ShredSecret { secret: secret.clone(), version, expected });
     } else if !is_retry {

@@ -1,18 +1,24 @@
-//! Finds the other secrets that use a value which an operator is about to replace or destroy.
+//! Finds the other secrets and the variables that have a value which an operator is about to replace or destroy.
 
-use wardroom_state::Feature;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::{SharedValue, is_sensitive};
+use wardroom_state::model::secret::{SharedValue, SharedVariable, is_sensitive};
 use wardroom_state::validate::CONFIG_PREFIX;
+use wardroom_state::{Feature, State};
 
 use crate::auth::member::Member;
 use crate::control::call::Call;
 use crate::sources::equal_values;
 
-/// Compares the selected versions with other secrets. For a member, these are only those of its team, because it could
-/// otherwise test guesses of foreign values.
-pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool) -> Vec<SharedValue> {
+/// Where else the values of a secret are.
+pub(super) struct Elsewhere {
+    values: Vec<SharedValue>,
+    variables: Vec<SharedVariable>,
+}
+
+/// Compares the selected versions with other secrets and with the variables of services. For a member, these are only
+/// those of its team, because it could otherwise test guesses of foreign values.
+pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool) -> Elsewhere {
     let versions: Vec<u32> = call.replica.read(|state| {
         let secret = state
             .secrets()
@@ -20,21 +26,27 @@ pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool
             .filter(|secret| is_sensitive(&secret.labels) && !secret.name.starts_with(CONFIG_PREFIX));
         secret.iter().flat_map(|secret| secret.versions.keys().copied()).collect()
     });
-    let selected = versions.into_iter().filter(|version| is_selected(*version));
-    let mut found: Vec<SharedValue> = selected.flat_map(|version| equal_values::find(call, id, version)).collect();
-    found.retain(|shared| shared.other_secret != *id || !is_selected(shared.other_version));
+    let selected = || versions.iter().copied().filter(|version| is_selected(*version));
+    let mut values: Vec<_> = selected().flat_map(|version| equal_values::find(call, id, version)).collect();
+    values.retain(|shared| shared.other_secret != *id || !is_selected(shared.other_version));
+    let mut variables: Vec<_> = selected().flat_map(|version| equal_values::variables(call, id, version)).collect();
     call.replica.read(|state| {
         if let Some(member) = Member::for_caller(state, &call.caller) {
-            found.retain(|shared| member.owns(state.secret_name(&shared.other_secret)));
+            values.retain(|shared| member.owns(state.secret_name(&shared.other_secret)));
+            variables.retain(|shared| service_name(state, shared).is_some_and(|name| member.owns(name)));
         }
     });
-    found
+    Elsewhere { values, variables }
+}
+
+fn service_name<'s>(state: &'s State, variable: &SharedVariable) -> Option<&'s str> {
+    state.services().get(&variable.service).map(|service| service.spec.name.as_str())
 }
 
 /// The warnings for a plan. `effect` says what happens if the value is a credential.
-pub(super) fn warnings(call: &Call, id: &SecretId, shared: &[SharedValue], effect: &str) -> Vec<String> {
+pub(super) fn warnings(call: &Call, id: &SecretId, found: &Elsewhere, effect: &str) -> Vec<String> {
     call.replica.read(|state| {
-        let warnings = shared.iter().map(|shared @ SharedValue { version, other_secret, .. }| {
+        let warnings = found.values.iter().map(|shared @ SharedValue { version, other_secret, .. }| {
             let is_used = equal_values::as_use(state, shared, state.at_ms()).is_some();
             let effect =
                 if is_used && state.has_working_credential(id, *version) { effect } else { "is not erased there" };
@@ -45,12 +57,24 @@ pub(super) fn warnings(call: &Call, id: &SecretId, shared: &[SharedValue], effec
             };
             format!("{holder} also has the value of v{version}, which {effect}")
         });
-        warnings.collect()
+        let in_variables = found.variables.iter().filter_map(|variable @ SharedVariable { version, .. }| {
+            let (name, service) = (variable.name(), service_name(state, variable)?);
+            let effect = if state.has_working_credential(id, *version) { effect } else { "is not erased there" };
+            Some(format!("the variable {name} of {service} also has the value of v{version}, which {effect}"))
+        });
+        warnings.chain(in_variables).collect()
     })
 }
 
-/// The command that keeps the leak report open while the other secrets have the value.
-pub(super) fn record_command(call: &Call, id: &SecretId, values: Vec<SharedValue>) -> Option<Command> {
-    let is_needed = !values.is_empty() && call.replica.read(|state| state.supports(Feature::SHARED_VALUES));
-    is_needed.then(|| Command::Credential(CredentialChange::NoteShared { secret: id.clone(), values }))
+/// The commands that keep the leak report open while the value is in those places.
+pub(super) fn record_commands(call: &Call, id: &SecretId, Elsewhere { values, variables }: Elsewhere) -> Vec<Command> {
+    let mut changes = Vec::new();
+    if !values.is_empty() {
+        changes.push(CredentialChange::NoteShared { secret: id.clone(), values });
+    }
+    if !variables.is_empty() {
+        changes.push(CredentialChange::NoteVariables { secret: id.clone(), variables });
+    }
+    let is_supported = call.replica.read(|state| state.supports(Feature::SHARED_VALUES));
+    changes.into_iter().filter(|_| is_supported).map(Command::Credential).collect()
 }

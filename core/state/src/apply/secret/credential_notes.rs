@@ -1,15 +1,19 @@
 //! Stores what is known about credentials besides their life cycle: how long they stay valid, what their databases
-//! have answered, and which keys were retired.
+//! have answered, which keys were retired, and where else their values are.
+
+use std::collections::BTreeSet;
 
 use crate::apply::audit::Outcome;
 use crate::apply::check_unchanged;
 use crate::apply::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::credential::{AccountNotes, CredentialKey, DatabaseCheck};
-use crate::model::ids::SecretId;
-use crate::model::secret::SharedValue;
+use crate::model::ids::{SecretId, ServiceId};
+use crate::model::secret::{SharedValue, SharedVariable};
 use crate::refusal::Refusal;
-use crate::store::indexes::{ACCOUNT_NOTES, DATABASE_CHECKS, RETIRE_AFTER, RETIRED_KEYS, SHARED_VALUES};
+use crate::store::indexes::{
+    ACCOUNT_NOTES, DATABASE_CHECKS, RETIRE_AFTER, RETIRED_KEYS, SHARED_VALUES, SHARED_VARIABLES,
+};
 
 /// How many retired keys are remembered. Beyond that, the oldest is forgotten.
 const RETIRED_KEYS_MAX: usize = 50_000;
@@ -80,9 +84,34 @@ pub(super) fn add_shared(transaction: &mut Transaction<'_>, id: &SecretId, new: 
     Ok(())
 }
 
+/// Adds to the variables that contain the secret's values, and drops those that no spec has any more.
+pub(super) fn add_variables(transaction: &mut Transaction<'_>, id: &SecretId, new: &[SharedVariable]) {
+    let state = &*transaction.state;
+    let is_in_spec = |variable: &&SharedVariable| {
+        let service = state.services().get(&variable.service).into_iter();
+        let mut specs = service.flat_map(|service| service.previous.iter().chain([&service.spec]));
+        specs.any(|spec| spec.run.env.contains(&variable.entry))
+    };
+    let all = state.secrets.shared_variables.get(id).into_iter().flatten().chain(new);
+    let kept: BTreeSet<_> = all.filter(is_in_spec).cloned().collect();
+    let entry = (!kept.is_empty()).then_some(kept);
+    transaction.set_map_entry(SHARED_VARIABLES, |state| &mut state.secrets.shared_variables, id, entry);
+    transaction.emit_change(ObjectKey::Secret(id.clone()));
+}
+
+/// Call it after a service's spec has changed, or the service was removed.
+pub(in crate::apply) fn recheck_variables(transaction: &mut Transaction<'_>, service: &ServiceId) {
+    let all = transaction.state.secrets.shared_variables.iter();
+    let affected = all.filter(|(_, variables)| variables.iter().any(|variable| variable.service == *service));
+    for id in Vec::from_iter(affected.map(|(id, _)| id.clone())) {
+        add_variables(transaction, &id, &[]);
+    }
+}
+
 /// Deletes the settings and checks of a secret that is being removed.
 pub(super) fn forget_secret(transaction: &mut Transaction<'_>, id: &SecretId) {
     transaction.set_map_entry(RETIRE_AFTER, |state| &mut state.secrets.retire_after, id, None);
     transaction.set_map_entry(SHARED_VALUES, |state| &mut state.secrets.shared_values, id, None);
+    transaction.set_map_entry(SHARED_VARIABLES, |state| &mut state.secrets.shared_variables, id, None);
     transaction.set_map_entry(DATABASE_CHECKS, |state| &mut state.secrets.database_checks, id, None);
 }

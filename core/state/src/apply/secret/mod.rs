@@ -5,7 +5,7 @@
 //! outlive the secret, so that its files are still erased and its database accounts are still disabled.
 
 pub(super) mod credential;
-mod credential_notes;
+pub(super) mod credential_notes;
 pub(super) mod retire;
 
 use std::collections::BTreeSet;

@@ -8,7 +8,7 @@ use compact_str::CompactString;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
 pub use self::versions::Versions;
-use crate::model::ids::{SecretId, VersionId};
+use crate::model::ids::{SecretId, ServiceId, VersionId};
 
 /// A stable name with a policy and a list of immutable versions. A cluster can have very many secrets, so rarely used
 /// fields are boxed, and short names are stored inline.
@@ -249,4 +249,19 @@ pub struct SharedValue {
     pub version: u32,
     pub other_secret: SecretId,
     pub other_version: u32,
+}
+
+/// A variable of a service that contained `version`, when that was to be revoked, erased or withdrawn.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct SharedVariable {
+    pub version: u32,
+    pub service: ServiceId,
+    /// `NAME=VALUE`, as in the service's spec. It is kept only as long as that, or its previous spec, has it.
+    pub entry: String,
+}
+
+impl SharedVariable {
+    pub fn name(&self) -> &str {
+        self.entry.split('=').next().unwrap_or_default()
+    }
 }
