@@ -7,7 +7,8 @@ use std::io::{self, ErrorKind};
 #[error("{text}")]
 pub struct SourceError {
     /// `NotFound` if the source does not have the value, `PermissionDenied` if it rejects the credentials or refuses
-    /// access, `NotConnected` if it is temporarily unavailable, and `Other` for all other errors.
+    /// access, `NotConnected` if it is temporarily unavailable, `AlreadyExists` if another account may have the
+    /// password, and `Other` for all other errors.
     pub kind: ErrorKind,
     pub text: String,
 }
@@ -19,6 +20,11 @@ impl SourceError {
 
     pub(crate) fn denied(text: String) -> Self {
         Self { kind: ErrorKind::PermissionDenied, text }
+    }
+
+    /// The failure is about another account than the one in the request.
+    pub(crate) fn other_account(text: String) -> Self {
+        Self { kind: ErrorKind::AlreadyExists, text }
     }
 
     pub(crate) fn unavailable(text: String) -> Self {

@@ -85,8 +85,8 @@ impl From<Failure> for Status {
             Failure::Source { kind, .. } => match kind {
                 io::ErrorKind::NotFound => Code::NotFound,
                 io::ErrorKind::PermissionDenied => Code::PermissionDenied,
-                // A source reports `Other` if trying again cannot help. The remaining kinds are temporary.
-                io::ErrorKind::Other => Code::FailedPrecondition,
+                // A source reports these if trying again cannot help. The remaining kinds are temporary.
+                io::ErrorKind::Other | io::ErrorKind::AlreadyExists => Code::FailedPrecondition,
                 _ => Code::Unavailable,
             },
             Failure::NotLeader { .. } => Code::FailedPrecondition,

@@ -315,7 +315,10 @@ async fn check_is_not_renamed(
         Engine::Mariadb => mariadb::marked_accounts(request, role_path.role).await?,
     };
     let Some(renamed) = marked.iter().find(|account| !role_path.has_account(account)) else { return Ok(()) };
-    Err(format!("{name} seems to have been renamed to {}; rename it back, or drop it", sanitize(renamed)).into())
+    let renamed = sanitize(renamed);
+    Err(SourceError::other_account(format!(
+        "{name} seems to have been renamed to {renamed}; rename it back, or drop it"
+    )))
 }
 
 /// Ends the sessions of a disabled account, and returns how many there were. Somebody else's account is left alone.

@@ -7,8 +7,8 @@ use crate::database::denial_as_setup_error;
 use crate::database::server::Server;
 use crate::{Key, SourceError, SourceRequest, http_client, sanitize};
 
-/// The error codes for a wrong password, a missing password, an expired password and a locked account.
-const LOGIN_REFUSED_CODES: [u16; 4] = [1045, 1698, 1862, 4151];
+/// The error codes for a lack of access to the database, a wrong, missing or expired password, and a locked account.
+const LOGIN_REFUSED_CODES: [u16; 5] = [1044, 1045, 1698, 1862, 4151];
 /// The statement that wardroom runs at the start of its own sessions. It overrides server settings that would otherwise
 /// change how statements are interpreted, and how `SHOW GRANTS` quotes names.
 const SESSION_SETTINGS: &str = "SET NAMES utf8mb4, sql_mode = 'NO_AUTO_CREATE_USER', sql_quote_show_create = 1, \

@@ -354,8 +354,8 @@ pub(super) async fn disable(request: &SourceRequest<'_>, role: &str, account: &s
     connection.close().await;
     let Some(other) = namesake else { return Ok(()) };
     let problem = format!("{other} is another account, and may have the same password");
-    Err(replace_control_characters(&format!("{problem}; once nothing needs it, run: ALTER USER {other} ACCOUNT LOCK"))
-        .into())
+    let text = format!("{problem}; once nothing needs it, run: ALTER USER {other} ACCOUNT LOCK");
+    Err(SourceError::other_account(replace_control_characters(&text)))
 }
 
 /// Replaces the password of a locked account with one that nobody knows.

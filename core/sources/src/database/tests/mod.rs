@@ -148,7 +148,8 @@ async fn an_account_that_an_admin_has_changed_is_not_forgotten(
     assert_eq!(secret.end_sessions(&first).await, Ok(1));
 
     admin.run(rename).await;
-    assert!(secret.disable(&first).await.unwrap_err().text.contains("seems to have been renamed to moved_"));
+    let error = secret.disable(&first).await.unwrap_err();
+    assert!(error.kind == std::io::ErrorKind::AlreadyExists && error.text.contains("been renamed to moved_"));
 }
 
 /// The caller has created an account with the name of the role's second account, which therefore is not wardroom's.
