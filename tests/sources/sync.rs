@@ -87,6 +87,7 @@ fn a_secret_with_a_source_can_only_be_changed_at_the_source() {
     // The login of a source is not listed as a secret and cannot be granted.
     demo.line("service create --secret source/store -- sleep 9").refused(2, &["cannot be granted to a service"]);
     assert!(!demo.run(&["secret", "ls"]).ok().contains("source/"));
+    demo.line("secret exposure source/store@1").refused(2, &["the credentials of a source"]);
     demo.line("source add other exec --program gone")
         .refused(7, &["hooks/gone cannot be used on this manager", "the source was not added"]);
     let hooks = demo.dir.join("hooks");

@@ -468,7 +468,8 @@ impl HookProcess {
             return Err(io::Error::other(format!("it failed with {status}")));
         }
         if length == 0 {
-            return Err(io::Error::other("it wrote nothing to file descriptor 3"));
+            let problem = "it wrote nothing to file descriptor 3 (>&3); if it has created a key, revoke that yourself";
+            return Err(io::Error::other(problem));
         }
 
         let mut value = Vec::with_capacity(length);

@@ -67,7 +67,7 @@ async fn a_hook_gets_only_the_name_of_its_secret() {
 async fn an_error_does_not_contain_the_output() {
     for (script, expected) in [
         ("echo c4n4ry >&3; exit 3", "it failed with exit status: 3"),
-        ("echo c4n4ry", "it wrote nothing to file descriptor 3"),
+        ("echo c4n4ry", "it wrote nothing to file descriptor 3 (>&3); if it has created a key, revoke that yourself"),
         ("head -c 600000 /dev/zero >&3", "it wrote more than the maximum value size of 511999 bytes"),
     ] {
         let text = HooksDir::with(script).run("make").await.unwrap_err();
@@ -81,7 +81,10 @@ async fn the_error_of_a_hook_contains_the_end_of_its_standard_error_without_valu
         ("echo 'login: permission denied' >&2; exit 3", "it failed with exit status: 3: login: permission denied"),
         ("echo first >&2; printf canary >&3; echo 'made canary' >&2; exit 3", "exit status: 3: first made •••••"),
         ("echo \"+ psql -c 'PASSWORD Zq8vT2mBx4Kd'\" >&2; exit 3", "exit status: 3: + psql -c 'PASSWORD •••••'"),
-        ("echo 'no such key' >&2", "it wrote nothing to file descriptor 3: no such key"),
+        (
+            "echo 'no such key' >&2",
+            "it wrote nothing to file descriptor 3 (>&3); if it has created a key, revoke that yourself: no such key",
+        ),
         ("(setsid sleep 3 3>&- &); exit 3", "it failed with exit status: 3"),
     ] {
         let text = HooksDir::with(script).run("make").await.unwrap_err();

@@ -22,9 +22,13 @@ pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failur
         let was_delivered = state.file_records_of_secret(id).next().is_some();
         let working = state.credentials().filter(|(_, credential)| credential.must_keep_working());
         let keys = working.map(|(key, _)| key);
-        keys.filter(|key| if key.secret == *id { key.kind == Kind::Account } else { was_delivered }).cloned().collect()
+        keys.filter(|key| key.secret == *id || was_delivered).cloned().collect()
     });
     for key in credentials {
+        if key.secret == *id && key.kind == Kind::Key {
+            check_key_is_not_shared(context, &name, &key)?;
+            continue;
+        }
         if key.secret == *id {
             let shared = equal_values::find(context, id, key.version);
             if let Some(reason) = lasting_use(context, id, key.version, &shared).await {
@@ -48,6 +52,22 @@ pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failur
         }
     }
     Ok(())
+}
+
+/// The state refuses to forget a key that works, but it would suggest a revocation, because it cannot compare values.
+fn check_key_is_not_shared(context: &Context, name: &str, key: &CredentialKey) -> Result<(), Failure> {
+    let shared = equal_values::find(context, &key.secret, key.version);
+    let mut others = shared.iter().filter(|shared| shared.other_secret != key.secret);
+    let reason = context.replica.read(|state| {
+        let has_hook = state.retire_hooks().contains_key(&key.secret);
+        others.find_map(|shared| equal_values::as_use(state, shared, i64::MAX)).filter(|_| has_hook)
+    });
+    let Some(reason) = reason else { return Ok(()) };
+    Err(Failure::precondition(format!(
+        "the key of {name} must keep working, because {}; an admin first runs `wardroom secret update --retire-off \
+         {name}`",
+        describe_use(&reason, name, key.version, key.kind).text
+    )))
 }
 
 /// A revoked or erased version whose account may still work on another server, and what to do about that.

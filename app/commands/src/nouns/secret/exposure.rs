@@ -37,6 +37,11 @@ pub struct SecretExposure {
 /// `secret exposure`: reports who had access to one version of a secret, as text, as JSON or as a Markdown file.
 pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<(), Report> {
     let (name, version) = split_version(&arguments.name)?;
+    // No view lists the credentials of sources, so they would look like a removed secret.
+    if name.starts_with(wardroom_api::SOURCE) {
+        return Err(Report::usage(format!("{name} names the credentials of a source, which have no report"))
+            .hint("if they have leaked, change them at the source, and add the source again with --replace"));
+    }
     // A missing secret is not an error yet, because the audit log may still describe a secret that was removed.
     let lookup = match session.secret(name).await {
         Err(report) if report.exit != Exit::NotFound => return Err(report),

@@ -90,8 +90,8 @@ pub async fn plan(secret: &v1::Secret, session: &Session) -> Result<Plan, Report
     }
     if let Some(text) = unretired_key_message(secret) {
         plan.refuse(format!(
-            "{text}: run `wardroom secret revoke {name}` first, or have an admin keep the key with `wardroom secret \
-             update --retire-off {name}`"
+            "{text}: if nothing else needs the key, run `wardroom secret revoke {name}` first, or have an admin keep \
+             it with `wardroom secret update --retire-off {name}`"
         ));
     }
     Ok(plan)

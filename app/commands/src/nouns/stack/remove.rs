@@ -208,6 +208,10 @@ pub async fn remove_service(name: &str, reference: &str, session: &mut Session) 
 /// Removes a secret, and prints the same progress line as Docker.
 pub async fn remove_secret(secret: v1::Secret, session: &mut Session) -> Result<RemovedSecret, Report> {
     session.output.line_before_end(&format!("Removing secret {}", secret.name))?;
+    // The stack's file has another value, so a new deployment does not bring this one back.
+    if secret::remove::is_generated(&secret) {
+        session.output.warn(&format!("the value of {} was generated; only a backup can bring it back", secret.name));
+    }
     let removed = RemovedSecret::remove(secret.clone(), &secret.id, session).await;
     removed.map_err(|error| Report::from(error).with_context(format!("failed to remove secret {}", secret.name)))
 }
