@@ -616,16 +616,16 @@ fn a_key_that_a_script_has_captured_from_run_stays_valid_until_it_is_revoked() {
 }
 
 #[test]
-fn a_value_in_a_variable_keeps_its_key_valid_and_its_leak_open() {
+fn a_value_in_a_variable_or_an_argument_keeps_its_key_valid_and_its_leak_open() {
     let demo = demo();
     let key = "sk_A9fK2mQ7xLp4Rt8Wz";
     rotate(&demo, key).ok();
     demo.feed(&["secret", "create", "plain", "-"], b"Zq8vT2mB").ok();
-    let variables = format!("--env KEY={key} --env URL=postgres://app:Zq8vT2mB@db");
-    demo.line(&format!("service create --name old --replicas 0 {variables} -- true")).ok();
+    let settings = format!("--env URL=postgres://app:Zq8vT2mB@db -- app --api-key={key}");
+    demo.line(&format!("service create --name old --replicas 0 {settings}")).ok();
 
     rotate(&demo, "sk_B3dVn5Zq8vT2mBx4Kd").ok();
-    await_finding(&demo, 2, "the variable KEY of old contains it");
+    await_finding(&demo, 2, "the command of old contains it");
     demo.line("secret rotate plain --generate 32 --erase-old --yes").ok();
     let report = || demo.line("secret exposure plain@1 --format json").json();
     assert!(report()["closed"] == false && report().to_string().contains("URL of old"), "{}", report());
@@ -651,6 +651,26 @@ fn a_task_that_only_rereads_its_key_is_named() {
     demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
     demo.line("secret update --retire-after 1h key").ok();
     rotate(&demo, "bravo").refused(0, &["web has reread the file, and was not restarted"]);
+}
+
+#[test]
+fn a_key_in_an_unknown_format_is_retired_only_once_it_is_replaced() {
+    let demo = demo();
+    let value = |password: &str, host: &str| format!("connect to {host} as app using <{password}>");
+    rotate(&demo, &value("Hq72kd9Lx0", "db-1")).ok();
+    rotate(&demo, &value("Hq72kd9Lx0", "db-2")).ok();
+    await_finding(&demo, 2, "the same value or key in its v3");
+    rotate(&demo, &value("Pq83kd0Lxz", "db-2")).ok();
+    await_destroyed(&demo, 2);
+}
+
+#[test]
+fn the_removal_of_a_secret_does_not_suggest_revoking_a_key_that_another_one_has() {
+    let demo = demo();
+    demo.feed(&["secret", "create", "renamed", "-"], b"alpha").ok();
+    let removal = demo.line("secret rm key");
+    assert!(!removal.err.contains("secret revoke"), "{}", removal.err);
+    removal.refused(7, &["the secret renamed has the same value", "--retire-off key"]);
 }
 
 #[test]

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use memchr::memmem;
 use wardroom_api::scan::{
-    decode_private_key, extract_pieces, for_each_decoding, inner_pieces, named_passwords, tokens_in,
+    WINDOW, decode_private_key, extract_pieces, for_each_decoding, inner_pieces, named_passwords, tokens_in,
 };
 use wardroom_keys::{SecretBytes, normalize_to_utf8};
 
@@ -78,7 +78,7 @@ impl ValueKeys {
         let other_keys = Self::of(other);
         let found = self.found_in(&other_keys);
         let is_kept = |key: &Vec<u8>| other_keys.has_exactly(key) || (found.contains(key) && is_surely_key(key));
-        (!self.is_empty() && self.texts.iter().all(is_kept)) || self.is_one_key_of(&other_keys)
+        (!self.is_empty() && self.texts.iter().all(is_kept)) || self.is_kept_in(&other_keys)
     }
 
     /// Whether revoking these keys may break `other`, because that has all of them, or one that is surely a key.
@@ -88,16 +88,35 @@ impl ValueKeys {
         (!self.is_empty() && found.len() == self.len())
             || found.iter().any(|key| is_surely_key(key))
             || self.named.iter().any(|password| other_keys.has_exactly(password))
-            || self.is_one_key_of(&other_keys)
+            || self.is_kept_in(&other_keys)
     }
 
     fn has_exactly(&self, key: &[u8]) -> bool {
         self.texts.contains(key) || self.whole.equals(key)
     }
 
-    /// Whether the value as a whole is a password or the private key of `other`.
-    fn is_one_key_of(&self, other: &Self) -> bool {
-        other.named.contains(self.whole.expose()) || self.has_private_key_of(other)
+    /// Whether a variable or an argument contains the only key, or one that is surely a key.
+    pub(crate) fn has_any_in(&self, text: &str) -> bool {
+        let other = Self::of(&SecretBytes::new(text.into()));
+        let is_distinctive = |key: &&Vec<u8>| self.len() == 1 || is_surely_key(key);
+        self.distinctive_texts().filter(is_distinctive).any(|key| memmem::find(text.as_bytes(), key).is_some())
+            || self.named.iter().any(|password| other.named.contains(password))
+            || other.named.contains(self.whole.expose())
+    }
+
+    /// Whether `other` is the same credential in another form, whatever else was recognized in the two.
+    fn is_kept_in(&self, other: &Self) -> bool {
+        other.named.contains(self.whole.expose()) || self.has_private_key_of(other) || self.is_only_edited_in(other)
+    }
+
+    /// Whether `other` has most words of this value, and no sign that a key was replaced. That holds for every format,
+    /// so a password that we do not recognize counts as kept.
+    fn is_only_edited_in(&self, other: &Self) -> bool {
+        let others: BTreeSet<_> = words(&other.whole).collect();
+        let (kept, gone): (Vec<_>, Vec<_>) = words(&self.whole).partition(|word| others.contains(word));
+        kept.len() > gone.len()
+            && self.named.iter().all(|password| other.has_exactly(password))
+            && !gone.iter().any(|word| looks_like_password(word))
     }
 
     fn distinctive_texts(&self) -> impl Iterator<Item = &Vec<u8>> {
@@ -130,6 +149,17 @@ impl ValueKeys {
         let mut common = self.private_key.expose().windows(NUMBER_BYTES_MIN).filter(|part| others.contains(part));
         common.any(|part| !part.is_ascii() && BTreeSet::from_iter(part).len() >= DISTINCT_BYTES_MIN)
     }
+}
+
+fn words(value: &SecretBytes) -> impl Iterator<Item = &[u8]> {
+    let is_separator = |byte: &u8| byte.is_ascii_whitespace() || b"\"'`,;:=@/&?()[]{}<>".contains(byte);
+    value.expose().split(is_separator).filter(|word| !word.is_empty())
+}
+
+/// Hosts, names, numbers and dates lack one of the three kinds of character.
+fn looks_like_password(word: &[u8]) -> bool {
+    let kinds = [u8::is_ascii_lowercase, u8::is_ascii_uppercase, u8::is_ascii_digit];
+    tokens_in(word).next().is_some() || (word.len() >= WINDOW && kinds.iter().all(|kind| word.iter().any(kind)))
 }
 
 fn without_quotes(text: &[u8]) -> Vec<u8> {
@@ -196,8 +226,26 @@ mod tests {
     }
 
     #[test]
+    fn a_password_is_kept_in_any_format_if_only_a_host_changes() {
+        for (format, passwords) in [
+            ("app:%p@tcp(%h:3306)/shop", ["abc123", "abc124"]),
+            ("bob:%p@%h:8080", ["correct-horse", "battery-staple"]),
+            ("define( 'DB_PASSWORD', '%p' );\ndefine( 'DB_HOST', '%h' );", ["abc123", "abc124"]),
+            ("['host' => '%h', 'password' => '%p']", ["k8#Lm2@xQ7!v", "z1#Pq9@aB3!c"]),
+            ("url = \"%h\"\nuser = \"bob:%p\"", ["Hq72kd9Lx0", "Pq83kd0Lxz"]),
+        ] {
+            let value = |password, host| format.replace("%p", password).replace("%h", host);
+            let [old, new] = passwords;
+            assert!(are_needed_by(&value(old, "db-1.test"), &value(old, "db-2.test")), "{format}");
+            assert!(!are_needed_by(&value(old, "db-1.test"), &value(new, "db-1.test")), "{format}");
+        }
+        let source = "endpoint=127.0.0.1:22306\nuser=admin\npassword=Zq8vT2mB";
+        assert!(!are_needed_by("gog:Hq72kd9Lx0@tcp(127.0.0.1:22306)/shop", source));
+    }
+
+    #[test]
     fn a_kept_password_is_needed_although_another_field_looks_like_a_key() {
-        let value = |endpoint: &str, password: &str| format!(r#"{{"endpoint":"{endpoint}","password":"{password}"}}"#);
+        let value = |cluster: &str, password: &str| format!(r#"{{"cluster":"{cluster}","password":"{password}"}}"#);
         assert!(are_needed_by(&value("eu-1.api.test", "Summer2024"), &value("eu-2.api.test", "Summer2024")));
         assert!(!are_needed_by(&value("eu-1.api.test", "Summer2024"), &value("eu-1.api.test", "Winter2024")));
         assert!(!are_needed_by("password=eu", "region=eu\nuse_token=true") && !are_needed_by("use_token=no", "pw=no"));

@@ -172,7 +172,7 @@ fn add_env_advice(mut report: Report, option: &VariableOption, arguments: &Run) 
     let flag = option.flag();
     let (left, right) = option.text.split_once('=').unwrap_or((&option.text, ""));
     if right.contains("://") || tokens_in(right.as_bytes()).next().is_some() {
-        report.message = format!("{flag} {}=… does not name a secret that you can use", sanitize(left));
+        report.message = format!("{flag} {}=... does not name a secret that you can use", sanitize(left));
         report.hint = None;
     }
     let looks_swapped = right.starts_with(|first: char| first.is_ascii_uppercase())

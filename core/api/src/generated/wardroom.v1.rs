@@ -861,17 +861,16 @@ pub struct Secret {
     #[prost(bool, tag = "25")]
     pub is_synced: bool,
     #[prost(message, repeated, tag = "26")]
-    pub shared_variables: ::prost::alloc::vec::Vec<SharedVariable>,
+    pub shared_settings: ::prost::alloc::vec::Vec<SharedSetting>,
 }
-/// A variable of a service that contained `version`, when that was revoked or told to be erased, and is unchanged.
+/// A setting of a service that contained `version`, when that was to be revoked, erased or withdrawn, and is unchanged.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SharedVariable {
+pub struct SharedSetting {
     #[prost(uint32, tag = "1")]
     pub version: u32,
+    /// the variable KEY of web
     #[prost(string, tag = "2")]
-    pub service_name: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
+    pub location: ::prost::alloc::string::String,
 }
 /// A version of another secret that had the same value as `version`, when that was revoked or told to be erased.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

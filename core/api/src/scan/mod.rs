@@ -92,7 +92,7 @@ pub fn named_passwords(value: &[u8]) -> Vec<Zeroizing<Vec<u8>>> {
                 passwords.push(Zeroizing::new(text.to_vec()));
             }
         };
-        let Some((_, after_scheme)) = value.split_once("://") else { return add(name, value.as_bytes()) };
+        let Some((_, after_scheme)) = split_url(value) else { return add(name, value.as_bytes()) };
         let url = UrlParts::of(after_scheme);
         for (name, text) in url.segments().filter_map(parse_setting).chain([("password", url.password)]) {
             add(name, &Zeroizing::new(percent_decode_str(text).collect::<Vec<u8>>()));
@@ -187,11 +187,22 @@ fn random_core(token: &[u8]) -> Option<&[u8]> {
 fn collect_from_setting(name: &str, value: &str, pieces: &mut Vec<Piece>) {
     let is_public = is_public_setting(name);
     // A URL is always examined, because a password in it is secret whatever the setting is called.
-    if let Some((scheme, after_scheme)) = value.split_once("://") {
+    if let Some((scheme, after_scheme)) = split_url(value) {
         collect_from_url(scheme, after_scheme, is_public, pieces);
     } else if !is_public {
         collect_if_secret(value.as_bytes(), pieces);
     }
+}
+
+/// Splits a URL into its scheme and the rest. `user:PASSWORD@host:port` and Go's `user:PASSWORD@tcp(host)` have none.
+fn split_url(text: &str) -> Option<(&str, &str)> {
+    text.split_once("://").or_else(|| {
+        let (login, address) = text.rsplit_once('@')?;
+        let port = address.split('/').next()?.rsplit_once(':').and_then(|(_, port)| port.parse::<u16>().ok());
+        let is_address = port.is_some() || address.starts_with("tcp(") || address.starts_with("unix(");
+        // Such a password is not percent-encoded, and these characters would end it.
+        (is_address && login.contains(':') && !login.contains(['/', '?', '#', ' '])).then_some(("", text))
+    })
 }
 
 /// The parts of a URL that may be secret.

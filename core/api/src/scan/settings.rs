@@ -10,7 +10,7 @@ use zeroize::Zeroizing;
 const NO_NAME: &str = "";
 /// The names of settings that often appear next to a password, but are not secret. Searching for their values would
 /// report many unrelated files.
-const PUBLIC_SETTINGS: [&str; 31] = [
+const PUBLIC_SETTINGS: [&str; 32] = [
     "accountname",
     "address",
     "catalog",
@@ -24,6 +24,7 @@ const PUBLIC_SETTINGS: [&str; 31] = [
     "dbname",
     "domain",
     "email",
+    "endpoint",
     "endpointsuffix",
     "host",
     "hostname",
@@ -178,6 +179,9 @@ fn split_settings<'t>(default_name: &'t str, line: &'t str) -> Vec<(&'t str, &'t
     if let Some(password) = password_in_login_file(line) {
         return vec![("password", password)];
     }
+    if let Some(password) = password_in_code(line) {
+        return vec![("password", password), (default_name, line)];
+    }
     if line.starts_with('<') && line.contains("</") {
         // In XML, an element's name and text are a setting, and so is each attribute.
         let elements = line.split('<').filter_map(|element| element.split_once('>'));
@@ -202,6 +206,14 @@ fn split_settings<'t>(default_name: &'t str, line: &'t str) -> Vec<(&'t str, &'t
 
     let trimmed_parts = parts.into_iter().map(|part| part.trim_end_matches(separator));
     trimmed_parts.map(|part| parse_setting(part).unwrap_or((default_name, part))).collect()
+}
+
+/// The quoted text that follows the quoted name of a password, as in Python's dictionaries and in PHP.
+fn password_in_code(line: &str) -> Option<&str> {
+    let quote = line.chars().find(|character| "'\"".contains(*character))?;
+    let parts: Vec<&str> = line.split(quote).skip(1).collect();
+    let is_pair = |parts: &&[&str]| is_password_setting(parts[0]) && [":", ",", "=>"].contains(&parts[1].trim());
+    parts.windows(3).step_by(2).find(is_pair).map(|parts| parts[2])
 }
 
 /// The password in a line of `.netrc`, `.npmrc` or `.pgpass`, which have no ordinary settings.

@@ -6,7 +6,7 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::State;
 use wardroom_state::model::credential::{Identity, Use};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::{SharedValue, SharedVariable, Version};
+use wardroom_state::model::secret::{SharedSetting, SharedValue, Version};
 use wardroom_view::time;
 
 use crate::context::Context;
@@ -34,15 +34,15 @@ pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<Shared
     })
 }
 
-/// Lists the variables of services that contain this version.
-pub(crate) fn variables(context: &Context, id: &SecretId, version: u32) -> Vec<SharedVariable> {
+/// Lists the variables and arguments of services that contain this version.
+pub(crate) fn settings(context: &Context, id: &SecretId, version: u32) -> Vec<SharedSetting> {
     let Some(keys) = value_of(context, id, version).map(|value| ValueKeys::of(&value)) else { return Vec::new() };
     let services = context.replica.read(|state| state.services().clone());
-    let entries = services.values().flat_map(|service| service.spec.run.env.iter().map(move |entry| (service, entry)));
-    entries
-        .filter(|(_, entry)| keys.are_all_in(&SecretBytes::new(entry.as_bytes().to_vec())))
+    let texts = services.values().flat_map(|service| service.spec.run.texts().map(move |(_, text)| (service, text)));
+    texts
+        .filter(|(_, text)| keys.has_any_in(text))
         .take(OTHERS_MAX)
-        .map(|(service, entry)| SharedVariable { version, service: service.id.clone(), entry: entry.clone() })
+        .map(|(service, text)| SharedSetting { version, service: service.id.clone(), text: text.clone() })
         .collect()
 }
 

@@ -45,10 +45,8 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
     if credential.must_keep_working() {
         // Finding equal values needs the plaintext, so `withdrawals` does it. Here they only have to stay in use.
         uses.extend(credential.uses.iter().filter(|reason| is_used_in_other_secret(state, reason, now_ms)).cloned());
-        for (variable, service) in state.shared_variables(&key.secret).filter(|(found, _)| found.version == key.version)
-        {
-            uses.insert(Use::Variable { service: service.spec.name.clone(), name: variable.name().to_owned() });
-        }
+        let settings = state.shared_settings(&key.secret).filter(|(version, _)| *version == key.version);
+        uses.extend(settings.map(|(_, location)| Use::Setting { location }));
         if lacks_successor(state, secret, key) {
             uses.insert(Use::NoSuccessor);
         }

@@ -107,9 +107,9 @@ pub(super) async fn record(context: &Context, change: CredentialChange) -> bool 
 pub(super) async fn withdraw(context: &Context, key: &CredentialKey) -> bool {
     if context.replica.read(|state| state.credential(key).is_some_and(Credential::must_keep_working)) {
         // Once they are recorded, they count as uses.
-        let variables = equal_values::variables(context, &key.secret, key.version);
-        if !variables.is_empty() {
-            return record(context, CredentialChange::NoteVariables { secret: key.secret.clone(), variables }).await;
+        let settings = equal_values::settings(context, &key.secret, key.version);
+        if !settings.is_empty() {
+            return record(context, CredentialChange::NoteSettings { secret: key.secret.clone(), settings }).await;
         }
         let values = equal_values::find(context, &key.secret, key.version);
         let mut uses: Vec<Use> = context.replica.read(|state| {
@@ -296,10 +296,12 @@ async fn run_retire_hook(context: &Context, key: &CredentialKey, credential: &Cr
 /// Disables the accounts of the database role `from`, and then ends their sessions.
 pub(super) async fn close_accounts(context: &Context, from: &str, accounts: &[&str]) -> StepResult {
     if let Err(failure) = run_account_step(context, from, accounts, AccountStep::Disable).await {
-        return StepResult::StillWorks {
-            error: failure.to_string(),
-            sql: manual_statements(context, from, accounts, AccountStep::Disable),
+        let sql = match failure {
+            // The error names the account that an admin has to disable.
+            Failure::Source { kind: std::io::ErrorKind::AlreadyExists, .. } => Statements::new(),
+            _ => manual_statements(context, from, accounts, AccountStep::Disable),
         };
+        return StepResult::StillWorks { error: failure.to_string(), sql };
     }
     end_sessions(context, from, accounts).await
 }

@@ -52,11 +52,8 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
         other_secret_id: shared.other_secret.to_string(),
         other_version: shared.other_version,
     }));
-    proto.shared_variables.extend(state.shared_variables(&secret.id).map(|(variable, service)| v1::SharedVariable {
-        version: variable.version,
-        service_name: service.spec.name.clone(),
-        name: variable.name().to_owned(),
-    }));
+    let settings = state.shared_settings(&secret.id);
+    proto.shared_settings.extend(settings.map(|(version, location)| v1::SharedSetting { version, location }));
     proto.due_at_ms = hours::rotation_time_ms(state, secret, state.at_ms()).unwrap_or(0);
     proto.into()
 }
@@ -99,7 +96,7 @@ pub(crate) fn secret_basics_to_proto(secret: &Secret) -> v1::Secret {
         retire_after_ms: None,
         database_check: None,
         shared_values: Vec::new(),
-        shared_variables: Vec::new(),
+        shared_settings: Vec::new(),
     })
 }
 

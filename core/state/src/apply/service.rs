@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_records::audit::{Event, ServiceChange};
 
 use super::audit::{Outcome, counted, shorten};
-use super::secret::credential_notes::recheck_variables;
+use super::secret::credential_notes::recheck_settings;
 use super::transaction::Transaction;
 use super::{check_unchanged, file_record, revoked_grants, run_spec_diff};
 use crate::encoding::Feature;
@@ -68,7 +68,7 @@ pub(super) fn remove(transaction: &mut Transaction<'_>, id: &ServiceId) -> Resul
     }
     revoked_grants::forget(transaction, id);
     transaction.remove(id);
-    recheck_variables(transaction, id);
+    recheck_settings(transaction, id);
     transaction.audit("service.remove", name, counted(tasks.len(), "task"));
     Ok(())
 }
@@ -298,7 +298,7 @@ fn replace_spec(
         service.previous = previous;
         service.update_status = status;
     });
-    recheck_variables(transaction, id);
+    recheck_settings(transaction, id);
     mark_unchanged_tasks_up_to_date(transaction, id);
     transaction.remove_unused_run_specs(id);
 }

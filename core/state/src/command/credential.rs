@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::credential::{CredentialKey, DatabaseCheck, Identity, Use};
 use crate::model::ids::{SecretId, VersionId};
-use crate::model::secret::{SharedValue, SharedVariable};
+use crate::model::secret::{SharedSetting, SharedValue};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CredentialChange {
@@ -50,8 +50,8 @@ pub enum CredentialChange {
     NoteRetired { fingerprint: [u8; 32] },
     /// Records that other secrets have values of this one.
     NoteShared { secret: SecretId, values: Vec<SharedValue> },
-    /// Records that variables of services contain values of this secret.
-    NoteVariables { secret: SecretId, variables: Vec<SharedVariable> },
+    /// Records that settings of services contain values of this secret.
+    NoteSettings { secret: SecretId, settings: Vec<SharedSetting> },
 }
 
 impl CredentialChange {
@@ -66,7 +66,7 @@ impl CredentialChange {
             | Self::NoteCheck { .. }
             | Self::NoteRetired { .. }
             | Self::NoteShared { .. }
-            | Self::NoteVariables { .. } => 9,
+            | Self::NoteSettings { .. } => 9,
             _ => 8,
         }
     }
@@ -78,7 +78,7 @@ fn format_of_use(reason: &Use) -> u8 {
         | Use::LostCopy { .. }
         | Use::OtherSecret { .. }
         | Use::RemovedSecret { .. }
-        | Use::Variable { .. }
+        | Use::Setting { .. }
         | Use::NoSuccessor
         | Use::TimeToGoBack { .. } => 9,
         _ => 8,

@@ -173,10 +173,9 @@ pub enum Use {
         version: u32,
         location: String,
     },
-    /// The variable `name` of the service contains the value.
-    Variable {
-        service: String,
-        name: String,
+    /// A variable or argument of a service contains the value.
+    Setting {
+        location: String,
     },
 }
 

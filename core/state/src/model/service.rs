@@ -143,6 +143,40 @@ pub struct RunSpec {
     pub force: u64,
 }
 
+/// A part of a [`RunSpec`] into which people put passwords.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setting<'a> {
+    Variable(&'a str),
+    Command,
+    HealthCheck,
+}
+
+impl std::fmt::Display for Setting<'_> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::Variable(name) => write!(f, "the variable {name}"),
+            Self::Command => f.write_str("the command"),
+            Self::HealthCheck => f.write_str("the health check"),
+        }
+    }
+}
+
+impl RunSpec {
+    /// Each variable and argument, with the setting that it belongs to.
+    pub fn texts(&self) -> impl Iterator<Item = (Setting<'_>, &String)> {
+        let variables =
+            self.env.iter().map(|text| (Setting::Variable(text.split('=').next().unwrap_or_default()), text));
+        let reload = if let Some(Reload::Command(words)) = &self.reload { words.as_slice() } else { &[] };
+        let commands = self.entrypoint.iter().chain(&self.command).chain(reload).map(|text| (Setting::Command, text));
+        let checks = self.health.iter().flat_map(|health| &health.test).map(|text| (Setting::HealthCheck, text));
+        variables.chain(commands).chain(checks)
+    }
+
+    pub fn setting_with(&self, text: &str) -> Option<Setting<'_>> {
+        self.texts().find_map(|(setting, own)| (own == text).then_some(setting))
+    }
+}
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Executor {
     #[default]

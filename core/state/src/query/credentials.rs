@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use crate::model::credential::{AccountNotes, Credential, CredentialKey, DatabaseCheck, Identity, Kind, Stage};
 use crate::model::ids::SecretId;
-use crate::model::secret::{Secret, SharedValue, SharedVariable};
-use crate::model::service::Service;
+use crate::model::secret::{Secret, SharedSetting, SharedValue};
 use crate::refusal::Refusal;
 use crate::store::State;
 
@@ -72,12 +71,16 @@ impl State {
         self.secrets.shared_values.get(secret).into_iter().flatten()
     }
 
-    /// The variables that are known to contain an old value of the secret, with their services.
-    pub fn shared_variables(&self, secret: &SecretId) -> impl Iterator<Item = (&SharedVariable, &Service)> {
-        self.secrets.shared_variables.get(secret).into_iter().flatten().filter_map(|variable| {
-            let service = self.services().get(&variable.service)?;
-            service.spec.run.env.contains(&variable.entry).then_some((variable, service))
-        })
+    /// The settings of services that are known to contain an old value of the secret, each with that version.
+    pub fn shared_settings(&self, secret: &SecretId) -> impl Iterator<Item = (u32, String)> {
+        let all = self.secrets.shared_settings.get(secret).into_iter().flatten();
+        all.filter_map(|shared| Some((shared.version, self.describe_setting(shared)?)))
+    }
+
+    /// Such as `the variable KEY of web`. Returns `None` if the service's spec no longer has the text.
+    pub fn describe_setting(&self, shared: &SharedSetting) -> Option<String> {
+        let spec = &self.services().get(&shared.service)?.spec;
+        Some(format!("{} of {}", spec.run.setting_with(&shared.text)?, spec.name))
     }
 
     /// When each key was retired, by a fingerprint that is the same in all secrets.

@@ -35,7 +35,7 @@ macro_rules! for_each_stored_field {
             secrets: SecretData {
                 all: secrets, value_expiries, same_values, rotations, erase_old, rotate_hours, retire_hooks,
                 credentials, removed_with_credentials, file_records, reads, unconfirmed_copies, memory_copies,
-                retire_after, account_notes, database_checks, retired_keys, shared_values, shared_variables,
+                retire_after, account_notes, database_checks, retired_keys, shared_values, shared_settings,
             },
             services: ServiceData { all: services, tasks, syncing, revoked_grants, networks },
             nodes: NodeData { all: nodes, info: node_info, runners: runner_nodes, retired_raft_ids, suspect_machines },
@@ -56,7 +56,7 @@ macro_rules! for_each_stored_field {
             7: suspect_machines history retire_hooks;
             8: credentials removed_with_credentials restore_confirmed_at_ms rotate_hours same_values syncing;
             9: memory_copies retire_after account_notes database_checks retired_keys shared_values revoked_grants
-                shared_variables;
+                shared_settings;
         );
     };
     (@rows $format:ident, $field:ident, $action:expr, $($first_format:literal: $($name:ident)+;)+) => {

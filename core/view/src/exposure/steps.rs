@@ -24,7 +24,7 @@ pub enum Goal {
     Erased,
     RemovedFromContainers,
     NotShared,
-    NotInVariables,
+    NotInSettings,
     Disabled,
     Disconnected,
     NoOtherAccess,
@@ -44,7 +44,7 @@ impl Goal {
             Self::Erased => "every worker has confirmed the erasure",
             Self::RemovedFromContainers => "no container has the value",
             Self::NotShared => "no other secret has the value",
-            Self::NotInVariables => "no variable of a service has the value",
+            Self::NotInSettings => "no setting of a service has the value",
             Self::Disabled => "its database account is disabled",
             Self::Disconnected => "the account's sessions have ended",
             Self::NoOtherAccess => "the account has no other way in",
@@ -64,7 +64,7 @@ impl Goal {
             Self::Erased => ("Erase it on the workers", "Erased on the workers"),
             Self::RemovedFromContainers => ("Remove it from the containers", "Removed from the containers"),
             Self::NotShared => ("Replace it in other secrets", "In no other secret"),
-            Self::NotInVariables => ("Remove it from variables", "In no variable"),
+            Self::NotInSettings => ("Remove it from services", "In no service's settings"),
             Self::Disabled => ("Disable the account", "Account disabled"),
             Self::Disconnected => ("End its sessions", "Sessions ended"),
             Self::NoOtherAccess => ("End its other access", "No other access"),
@@ -161,7 +161,7 @@ pub(super) fn steps_to_close(view: &ClusterView, secret: &Secret, leak: &Exposur
         }
     }
     steps.extend(other_secrets_step(view, secret, leak));
-    steps.extend(variables_step(secret, leak));
+    steps.extend(settings_step(secret, leak));
     steps.extend(credential_steps::withdrawal_steps(view, secret, &leak.credentials));
     if let Some(warning) = credentials::unmanaged_warning(secret, |number| leak.versions.contains(&number)) {
         steps.push(Step::unknown(Goal::Withdrawn, warning));
@@ -446,16 +446,13 @@ fn erase_copies_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> St
     Step { summary: Some(summary), evidence, ..Step::pending(goal, details.join("; ")) }
 }
 
-/// The step for variables of services that still contain the leaked value.
-fn variables_step(secret: &Secret, leak: &Exposure) -> Option<Step> {
-    let variables: Vec<_> =
-        secret.shared_variables.iter().filter(|variable| leak.versions.contains(&variable.version)).collect();
-    let first = variables.first()?;
-    let names = Vec::from_iter(variables.iter().map(|found| format!("{} of {}", found.name, found.service_name)));
-    let names = copies::abbreviated_list(&names);
-    let detail = format!("it is also in {names}; have the program read a secret's file, and remove the variable");
-    let command = format!("wardroom service inspect {}", first.service_name);
-    Some(Step { command, ..Step::pending(Goal::NotInVariables, detail) })
+/// The step for variables and arguments of services that still contain the leaked value.
+fn settings_step(secret: &Secret, leak: &Exposure) -> Option<Step> {
+    let shared = secret.shared_settings.iter().filter(|shared| leak.versions.contains(&shared.version));
+    let locations = Vec::from_iter(BTreeSet::from_iter(shared.map(|shared| shared.location.clone())));
+    let list = copies::abbreviated_list(&locations);
+    let detail = format!("it is also in {list}; have that program read a secret's file instead");
+    (!locations.is_empty()).then(|| Step::pending(Goal::NotInSettings, detail))
 }
 
 /// The step for other secrets that still store the leaked value, or whose programs may have it.

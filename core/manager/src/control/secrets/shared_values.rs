@@ -1,10 +1,10 @@
-//! Finds the other secrets and the variables that have a value which an operator is about to replace or destroy.
+//! Finds the other secrets and the settings that have a value which an operator is about to replace or destroy.
 
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::{SharedValue, SharedVariable, is_sensitive};
+use wardroom_state::model::secret::{SharedSetting, SharedValue, is_sensitive};
 use wardroom_state::validate::CONFIG_PREFIX;
-use wardroom_state::{Feature, State};
+use wardroom_state::Feature;
 
 use crate::auth::member::Member;
 use crate::control::call::Call;
@@ -13,10 +13,10 @@ use crate::sources::equal_values;
 /// Where else the values of a secret are.
 pub(super) struct Elsewhere {
     values: Vec<SharedValue>,
-    variables: Vec<SharedVariable>,
+    settings: Vec<SharedSetting>,
 }
 
-/// Compares the selected versions with other secrets and with the variables of services. For a member, these are only
+/// Compares the selected versions with other secrets and with the settings of services. For a member, these are only
 /// those of its team, because it could otherwise test guesses of foreign values.
 pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool) -> Elsewhere {
     let versions: Vec<u32> = call.replica.read(|state| {
@@ -29,18 +29,15 @@ pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool
     let selected = || versions.iter().copied().filter(|version| is_selected(*version));
     let mut values: Vec<_> = selected().flat_map(|version| equal_values::find(call, id, version)).collect();
     values.retain(|shared| shared.other_secret != *id || !is_selected(shared.other_version));
-    let mut variables: Vec<_> = selected().flat_map(|version| equal_values::variables(call, id, version)).collect();
+    let mut settings: Vec<_> = selected().flat_map(|version| equal_values::settings(call, id, version)).collect();
     call.replica.read(|state| {
         if let Some(member) = Member::for_caller(state, &call.caller) {
             values.retain(|shared| member.owns(state.secret_name(&shared.other_secret)));
-            variables.retain(|shared| service_name(state, shared).is_some_and(|name| member.owns(name)));
+            settings
+                .retain(|shared| state.services().get(&shared.service).is_some_and(|own| member.owns(&own.spec.name)));
         }
     });
-    Elsewhere { values, variables }
-}
-
-fn service_name<'s>(state: &'s State, variable: &SharedVariable) -> Option<&'s str> {
-    state.services().get(&variable.service).map(|service| service.spec.name.as_str())
+    Elsewhere { values, settings }
 }
 
 /// The warnings for a plan. `effect` says what happens if the value is a credential.
@@ -57,23 +54,22 @@ pub(super) fn warnings(call: &Call, id: &SecretId, found: &Elsewhere, effect: &s
             };
             format!("{holder} also has the value of v{version}, which {effect}")
         });
-        let in_variables = found.variables.iter().filter_map(|variable @ SharedVariable { version, .. }| {
-            let (name, service) = (variable.name(), service_name(state, variable)?);
+        let in_settings = found.settings.iter().filter_map(|shared @ SharedSetting { version, .. }| {
             let effect = if state.has_working_credential(id, *version) { effect } else { "is not erased there" };
-            Some(format!("the variable {name} of {service} also has the value of v{version}, which {effect}"))
+            Some(format!("{} also has the value of v{version}, which {effect}", state.describe_setting(shared)?))
         });
-        warnings.chain(in_variables).collect()
+        warnings.chain(in_settings).collect()
     })
 }
 
 /// The commands that keep the leak report open while the value is in those places.
-pub(super) fn record_commands(call: &Call, id: &SecretId, Elsewhere { values, variables }: Elsewhere) -> Vec<Command> {
+pub(super) fn record_commands(call: &Call, id: &SecretId, Elsewhere { values, settings }: Elsewhere) -> Vec<Command> {
     let mut changes = Vec::new();
     if !values.is_empty() {
         changes.push(CredentialChange::NoteShared { secret: id.clone(), values });
     }
-    if !variables.is_empty() {
-        changes.push(CredentialChange::NoteVariables { secret: id.clone(), variables });
+    if !settings.is_empty() {
+        changes.push(CredentialChange::NoteSettings { secret: id.clone(), settings });
     }
     let is_supported = call.replica.read(|state| state.supports(Feature::SHARED_VALUES));
     changes.into_iter().filter(|_| is_supported).map(Command::Credential).collect()

@@ -9,10 +9,10 @@ use crate::apply::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::credential::{AccountNotes, CredentialKey, DatabaseCheck};
 use crate::model::ids::{SecretId, ServiceId};
-use crate::model::secret::{SharedValue, SharedVariable};
+use crate::model::secret::{SharedSetting, SharedValue};
 use crate::refusal::Refusal;
 use crate::store::indexes::{
-    ACCOUNT_NOTES, DATABASE_CHECKS, RETIRE_AFTER, RETIRED_KEYS, SHARED_VALUES, SHARED_VARIABLES,
+    ACCOUNT_NOTES, DATABASE_CHECKS, RETIRE_AFTER, RETIRED_KEYS, SHARED_SETTINGS, SHARED_VALUES,
 };
 
 /// How many retired keys are remembered. Beyond that, the oldest is forgotten.
@@ -84,27 +84,27 @@ pub(super) fn add_shared(transaction: &mut Transaction<'_>, id: &SecretId, new: 
     Ok(())
 }
 
-/// Adds to the variables that contain the secret's values, and drops those that no spec has any more.
-pub(super) fn add_variables(transaction: &mut Transaction<'_>, id: &SecretId, new: &[SharedVariable]) {
+/// Adds to the settings that contain the secret's values, and drops those that no spec has any more.
+pub(super) fn add_settings(transaction: &mut Transaction<'_>, id: &SecretId, new: &[SharedSetting]) {
     let state = &*transaction.state;
-    let is_in_spec = |variable: &&SharedVariable| {
-        let service = state.services().get(&variable.service).into_iter();
+    let is_in_spec = |shared: &&SharedSetting| {
+        let service = state.services().get(&shared.service).into_iter();
         let mut specs = service.flat_map(|service| service.previous.iter().chain([&service.spec]));
-        specs.any(|spec| spec.run.env.contains(&variable.entry))
+        specs.any(|spec| spec.run.setting_with(&shared.text).is_some())
     };
-    let all = state.secrets.shared_variables.get(id).into_iter().flatten().chain(new);
+    let all = state.secrets.shared_settings.get(id).into_iter().flatten().chain(new);
     let kept: BTreeSet<_> = all.filter(is_in_spec).cloned().collect();
     let entry = (!kept.is_empty()).then_some(kept);
-    transaction.set_map_entry(SHARED_VARIABLES, |state| &mut state.secrets.shared_variables, id, entry);
+    transaction.set_map_entry(SHARED_SETTINGS, |state| &mut state.secrets.shared_settings, id, entry);
     transaction.emit_change(ObjectKey::Secret(id.clone()));
 }
 
 /// Call it after a service's spec has changed, or the service was removed.
-pub(in crate::apply) fn recheck_variables(transaction: &mut Transaction<'_>, service: &ServiceId) {
-    let all = transaction.state.secrets.shared_variables.iter();
-    let affected = all.filter(|(_, variables)| variables.iter().any(|variable| variable.service == *service));
+pub(in crate::apply) fn recheck_settings(transaction: &mut Transaction<'_>, service: &ServiceId) {
+    let all = transaction.state.secrets.shared_settings.iter();
+    let affected = all.filter(|(_, settings)| settings.iter().any(|shared| shared.service == *service));
     for id in Vec::from_iter(affected.map(|(id, _)| id.clone())) {
-        add_variables(transaction, &id, &[]);
+        add_settings(transaction, &id, &[]);
     }
 }
 
@@ -112,6 +112,6 @@ pub(in crate::apply) fn recheck_variables(transaction: &mut Transaction<'_>, ser
 pub(super) fn forget_secret(transaction: &mut Transaction<'_>, id: &SecretId) {
     transaction.set_map_entry(RETIRE_AFTER, |state| &mut state.secrets.retire_after, id, None);
     transaction.set_map_entry(SHARED_VALUES, |state| &mut state.secrets.shared_values, id, None);
-    transaction.set_map_entry(SHARED_VARIABLES, |state| &mut state.secrets.shared_variables, id, None);
+    transaction.set_map_entry(SHARED_SETTINGS, |state| &mut state.secrets.shared_settings, id, None);
     transaction.set_map_entry(DATABASE_CHECKS, |state| &mut state.secrets.database_checks, id, None);
 }

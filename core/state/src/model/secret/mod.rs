@@ -251,17 +251,11 @@ pub struct SharedValue {
     pub other_version: u32,
 }
 
-/// A variable of a service that contained `version`, when that was to be revoked, erased or withdrawn.
+/// A text in a service's spec that contained `version`, when that was to be revoked, erased or withdrawn.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct SharedVariable {
+pub struct SharedSetting {
     pub version: u32,
     pub service: ServiceId,
-    /// `NAME=VALUE`, as in the service's spec. It is kept only as long as that, or its previous spec, has it.
-    pub entry: String,
-}
-
-impl SharedVariable {
-    pub fn name(&self) -> &str {
-        self.entry.split('=').next().unwrap_or_default()
-    }
+    /// It is kept only as long as the spec, or the previous spec, has it.
+    pub text: String,
 }

@@ -76,9 +76,9 @@ pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &Creden
             credential_notes::record_check(transaction, secret, check, *expected)?;
         }
         CredentialChange::NoteShared { secret, values } => credential_notes::add_shared(transaction, secret, values)?,
-        CredentialChange::NoteVariables { secret, variables } => {
+        CredentialChange::NoteSettings { secret, settings } => {
             transaction.state.require(secret)?;
-            credential_notes::add_variables(transaction, secret, variables);
+            credential_notes::add_settings(transaction, secret, settings);
         }
         CredentialChange::NoteRetired { fingerprint } => {
             credential_notes::remember_retired_key(transaction, fingerprint);
