@@ -7,7 +7,7 @@ use std::rc::Rc;
 use wardroom_view::Requirement;
 use wardroom_view::attention::About;
 
-use super::List;
+use super::{Filter, List};
 use crate::operations::GrantCell;
 
 /// All lists of the console. Each has a description in `rows/lists/`.
@@ -333,6 +333,21 @@ impl History {
     pub fn forget_marks(&mut self) {
         for list in self.0.iter_mut().flat_map(|visit| visit.lists.values_mut()) {
             list.marked.clear();
+        }
+    }
+
+    /// Selects a secret on the earlier screens that list secrets, so that it is still selected after `esc`.
+    pub fn select_secret_on_earlier_screens(&mut self, id: &str) {
+        for visit in self.0.iter_mut().rev().skip(1) {
+            if !matches!(visit.screen, ScreenId::Cluster | ScreenId::Secrets) {
+                continue;
+            }
+            visit.focus = 0;
+            let list = visit.lists.entry(visit.screen.lists()[0]).or_default();
+            if list.selected.as_deref() != Some(id) {
+                list.filter = Filter::default();
+                list.selected = Some(id.to_owned());
+            }
         }
     }
 

@@ -171,3 +171,12 @@ fn the_tasks_of_a_service_with_a_long_name_keep_their_numbers() {
     }
     showing(view, ScreenId::Secrets).keys("/session<enter><enter>").shows("`- 3 ");
 }
+
+#[test]
+fn a_rotated_secret_is_still_selected_after_going_back_to_the_map() {
+    let mut play = play("4");
+    play.select("session_seed").keys("ry").succeed(wardroom_commands::output::Outcome::Done("rotated".into()));
+    play.keys("<esc>");
+    assert_eq!(*play.model.screen(), ScreenId::Cluster);
+    play.keys("x").shows("secret revoke session_seed");
+}

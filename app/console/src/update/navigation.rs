@@ -34,6 +34,14 @@ pub fn show_main_screen(model: &mut Model, index: usize) {
     }
 }
 
+/// Notes the secret that the user has just changed, so that the next key acts on it wherever secrets are listed.
+pub fn remember_subject(model: &mut Model, secret_id: &str) {
+    model.last_subject = Some(secret_id.to_owned());
+    if model.lesson_state.is_none() {
+        model.history.select_secret_on_earlier_screens(secret_id);
+    }
+}
+
 /// Shows the next (`step` is 1) or the previous (-1) tab of the current screen.
 pub fn step_tab(model: &mut Model, step: isize) {
     let tabs = model.screen().list_tabs(&model.cluster);
@@ -204,7 +212,7 @@ pub fn select_created(model: &mut Model) {
     };
 
     if created.kind == CreatedKind::Secret {
-        model.last_subject = Some(key.clone());
+        remember_subject(model, &key);
     }
     model.created = None;
     for list in lists {

@@ -62,15 +62,15 @@ fn on_page_change_finished(model: &mut Model, transcripts: Vec<Transcript>) {
     if state.page.console_change == Some(ConsoleChange::GrantEdits) {
         model.staged.clear();
     }
+    if let Some(Subject::Secret(secret)) = state.page.subjects.first() {
+        navigation::remember_subject(model, &secret.id);
+    }
 
     if let [Transcript { outcomes, .. }] = transcripts.as_slice()
         && let [Outcome::Accepted(_, change)] = outcomes.as_slice()
         && let Some(screen) = progress_screen(model, &state.page, change)
     {
         navigation::show(model, screen);
-    }
-    if let Some(Subject::Secret(secret)) = state.page.subjects.first() {
-        model.last_subject = Some(secret.id.clone());
     }
 
     // `operator rm` prints a note only if the removed operator could read values that are still current. In that case,
