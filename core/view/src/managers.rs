@@ -97,6 +97,12 @@ pub fn unreachable_without(view: &ClusterView, secret: &Secret) -> Vec<String> {
     view.unreachable_managers.keys().filter(|id| !has_entry(id)).map(|id| view.hostname(id).to_owned()).collect()
 }
 
+/// Says which managers may have missed the destruction of a secret's value, as `may still be on manager-3`.
+pub fn may_remain_on(view: &ClusterView, secret_id: &str) -> Option<String> {
+    let behind = unreachable_without(view, view.secrets.get(secret_id)?);
+    (!behind.is_empty()).then(|| format!("may still be on {}", behind.join(", ")))
+}
+
 /// How many Raft log entries a manager is behind the leader, or 0 if that is unknown. We use the leader's record of the
 /// manager's progress if there is one, and otherwise the manager's own `status`.
 fn entries_behind(leader: Option<&ManagerStatus>, node_id: &str, status: Option<&ManagerStatus>) -> u64 {

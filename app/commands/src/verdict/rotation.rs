@@ -151,7 +151,10 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     let delivery = DeliveryStatus::of_version(view, secret_id, *to);
     let mut verdict = cleanup_failure.unwrap_or_else(|| {
         let erased = match erases_old.then(|| ErasureStatus::after_rotation(view, rotation)) {
-            Some(remains) if remains.is_complete() => format!("; v{from} is erased"),
+            Some(remains) if remains.is_complete() => match wardroom_view::managers::may_remain_on(view, secret_id) {
+                Some(text) => format!("; v{from} {text}"),
+                None => format!("; v{from} is erased"),
+            },
             Some(ErasureStatus { pending_locations, .. }) if !pending_locations.is_empty() => {
                 format!("; v{from} may still be in {}", copies::abbreviated_list(&Vec::from_iter(pending_locations)))
             }

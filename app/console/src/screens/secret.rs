@@ -6,7 +6,7 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, Secret};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{self, Copies, ErasureStatus};
-use wardroom_view::{credentials, evidence, format, rotations, secrets, time};
+use wardroom_view::{credentials, evidence, format, managers, rotations, secrets, time};
 
 use super::charts::axis;
 use super::parts::layout::{
@@ -316,6 +316,8 @@ fn old_version_state(model: &Model, rotation: &Rotation) -> Option<Text> {
         bad(format!("{} v{old_version} is not erased everywhere", symbol::BAD))
     } else if !erasure.is_complete() {
         dim(format!("{} v{old_version} is still to be erased", symbol::WAITING))
+    } else if let Some(text) = managers::may_remain_on(&model.cluster, &rotation.secret_id) {
+        warning(format!("{} v{old_version} {text}", symbol::UNKNOWN))
     } else if unconfirmed_copies::is_synced(&model.cluster, &rotation.secret_id) {
         accent(symbol::UNVERIFIED) + plain(format!(" v{old_version} is erased (in the Swarm, according to Docker)"))
     } else {

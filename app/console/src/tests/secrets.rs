@@ -180,3 +180,27 @@ fn a_rotated_secret_is_still_selected_after_going_back_to_the_map() {
     assert_eq!(*play.model.screen(), ScreenId::Cluster);
     play.keys("x").shows("secret revoke session_seed");
 }
+
+/// Shows Secrets with a secret whose two versions are in these states, and a manager that has missed that.
+fn with_lost_manager(states: [VersionState; 2]) -> Play {
+    let mut view = cluster();
+    let versions = (1..).zip(states).map(|(number, state)| wardroom_view::testing::version(number, state)).collect();
+    let secret = wardroom_api::v1::Secret {
+        versions,
+        version_index: u64::MAX,
+        ..wardroom_view::testing::secret("gone", "gone")
+    };
+    view.secrets.insert(secret.id.clone(), secret);
+    view.unreachable_managers.insert("id-mgr-3".into(), "stopped".into());
+    let mut play = play("");
+    play.show(view);
+    play.keys("4/gone<enter>");
+    play
+}
+
+#[test]
+fn a_version_is_not_called_erased_while_a_manager_may_have_it() {
+    let mut play = with_lost_manager([VersionState::Destroyed; 2]);
+    play.shows("may still be on mgr-3");
+    play.hides("erased");
+}

@@ -8,7 +8,7 @@ use wardroom_api::v1::{Secret, Version, VersionState};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{ErasureStatus, swarm};
 use wardroom_view::due::{self, Renewal};
-use wardroom_view::{Capabilities, format, secrets, sources, time};
+use wardroom_view::{Capabilities, format, managers, secrets, sources, time};
 
 use super::{DrawContext, first_steps, running_rotation};
 use crate::model::{ListId, Model};
@@ -219,10 +219,12 @@ fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Versi
         FileState::Arriving.symbol() + plain(" rolling out")
     } else if secrets::is_value_stored(view, &secret.id, version.number) {
         dim(format!("{} kept", symbol::NOTHING))
-    } else if ErasureStatus::after_revoke(view, &secret.id, VersionScope::One(version.number)).is_complete() {
-        dim(format!("{} erased", symbol::NOTHING))
-    } else {
+    } else if !ErasureStatus::after_revoke(view, &secret.id, VersionScope::One(version.number)).is_complete() {
         bad(symbol::BAD) + " not erased".into()
+    } else if managers::may_remain_on(view, &secret.id).is_some() {
+        FileState::Unknown.symbol() + plain(" unknown")
+    } else {
+        dim(format!("{} erased", symbol::NOTHING))
     }
 }
 

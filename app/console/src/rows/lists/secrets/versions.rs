@@ -9,7 +9,7 @@ use wardroom_api::audit::Event;
 use wardroom_api::v1::{AuditRecord, Rotation, Secret, Version, VersionState};
 use wardroom_view::copies::{self, ErasureStatus};
 use wardroom_view::secrets::{self, SecretState};
-use wardroom_view::{Backend, Capabilities, evidence, format, history, rotations, time};
+use wardroom_view::{Backend, Capabilities, evidence, format, history, managers, rotations, time};
 
 use crate::input::char_key;
 use crate::model::Model;
@@ -122,6 +122,8 @@ enum VersionPhase {
     Failed,
     /// The version is revoked or destroyed, but its value is still stored somewhere.
     NotErased,
+    /// The version is destroyed, but an unreachable manager may have missed that.
+    Unknown,
     Revoked,
     Erased,
     /// The version is superseded, and is kept for a rollback.
@@ -138,6 +140,7 @@ impl VersionPhase {
             Self::Pinned => Status::new(symbol::GOOD, Tone::Warning, "pinned"),
             Self::Failed => Status::new(symbol::BAD, Tone::Bad, "failed"),
             Self::NotErased => Status::new(symbol::BAD, Tone::Bad, "not erased"),
+            Self::Unknown => Status::new(symbol::UNKNOWN, Tone::Warning, "unknown"),
             Self::Revoked => Status::new(symbol::NOTHING, Tone::Dim, "revoked"),
             Self::Erased => Status::new(symbol::NOTHING, Tone::Dim, "erased"),
             Self::Kept => Status::new(symbol::WAITING, Tone::Dim, "kept"),
@@ -238,6 +241,9 @@ fn version_phase(model: &Model, secret: &Secret, version: &Version, usage: &Vers
     match version.state() {
         VersionState::Failed => VersionPhase::Failed,
         VersionState::Revoked | VersionState::Destroyed if !usage.erasure.is_complete() => VersionPhase::NotErased,
+        VersionState::Destroyed if managers::may_remain_on(&model.cluster, &secret.id).is_some() => {
+            VersionPhase::Unknown
+        }
         VersionState::Revoked => VersionPhase::Revoked,
         VersionState::Destroyed => VersionPhase::Erased,
         _ => VersionPhase::Kept,
@@ -273,6 +279,9 @@ impl<'a> VersionRow<'a> {
             VersionPhase::Pinned => self.pinned_note(is_brief),
             VersionPhase::ToBeErased => self.pending_erasures_note(),
             VersionPhase::NotErased => self.not_erased_note(),
+            VersionPhase::Unknown => {
+                warning(managers::may_remain_on(&self.model.cluster, &self.secret.id).unwrap_or_default())
+            }
             VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused => self.active_note(is_brief),
             VersionPhase::Failed | VersionPhase::Revoked | VersionPhase::Erased | VersionPhase::Kept => {
                 self.retired_note(is_brief)
@@ -463,7 +472,8 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 /// Says whether the managers still store the value of a version.
 fn storage_note(model: &Model, secret_id: &str, version: &Version) -> &'static str {
     if !secrets::is_value_stored(&model.cluster, secret_id, version.number) {
-        return "erased on the managers";
+        let is_on_all = managers::may_remain_on(&model.cluster, secret_id).is_none();
+        return if is_on_all { "erased on the managers" } else { "erased on the reachable managers" };
     }
     match Capabilities::of(&model.cluster).backend {
         Backend::DockerSwarm if version.state() == VersionState::Revoked => "still kept by Docker",
