@@ -56,6 +56,12 @@ impl SecretState {
     }
 }
 
+/// The state to show for a secret that has no current version but still has earlier ones. Calling it revoked would
+/// suggest that nothing is left of it.
+pub fn partly_revoked_label(secret: &Secret) -> Option<&'static str> {
+    (secret.current == 0 && secret.versions.iter().any(Version::has_value)).then_some("no current version")
+}
+
 /// The first moment at which the current version is older than the policy allows. Returns `None` if the secret has no
 /// maximum age or no current version.
 pub(crate) fn exceeds_max_age_at_ms(secret: &Secret) -> Option<i64> {
@@ -104,7 +110,7 @@ pub fn describe_next_value(secret: &Secret, now_ms: i64) -> Option<String> {
     };
     let due = match scheduled_at_ms(secret) {
         None if secret.max_age_ms == 0 => "no maximum age is set".to_owned(),
-        None => "not while it is revoked".to_owned(),
+        None => "on hold without a current version".to_owned(),
         Some(at_ms) if at_ms <= now_ms => "due now".to_owned(),
         Some(at_ms) => time::relative(now_ms, at_ms),
     };

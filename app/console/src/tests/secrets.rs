@@ -204,3 +204,10 @@ fn a_version_is_not_called_erased_while_a_manager_may_have_it() {
     play.shows("may still be on mgr-3");
     play.hides("erased");
 }
+
+#[test]
+fn a_secret_that_keeps_an_earlier_version_is_not_called_revoked() {
+    let mut play = with_lost_manager([VersionState::Superseded, VersionState::Destroyed]);
+    play.shows("no current version");
+    play.hides("revoked");
+}

@@ -6,7 +6,7 @@ use wardroom_api::v1::{Secret, Team};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::due::{self, Renewal};
 use wardroom_view::secret_index::FileCounts;
-use wardroom_view::secrets::{SecretState, value_created_at_ms};
+use wardroom_view::secrets::{SecretState, partly_revoked_label, value_created_at_ms};
 use wardroom_view::{format, sources, time};
 
 use crate::input::{char_key, ctrl};
@@ -271,7 +271,10 @@ fn secret_cell(model: &Model, secret: &Secret, column: SecretColumn) -> Cell {
         SecretColumn::Name => name_cell(model, secret).into(),
         SecretColumn::Version if secret.current == 0 => plain("-").into(),
         SecretColumn::Version => plain(format!("v{}", secret.current)).by_number(secret.current),
-        SecretColumn::State => secret_status(model.states.state(secret, model.now_ms)).text().into(),
+        SecretColumn::State => match (model.states.state(secret, model.now_ms), partly_revoked_label(secret)) {
+            (SecretState::Revoked, Some(label)) => Status::new(symbol::WARNING, Tone::Warning, label).text().into(),
+            (state, _) => secret_status(state).text().into(),
+        },
         SecretColumn::Age => {
             plain(time::age(model.now_ms, value_created_at_ms(secret))).by_age(value_created_at_ms(secret))
         }

@@ -280,7 +280,9 @@ fn variable_properties<'a>(model: &'a Model, variable: &str) -> Option<Propertie
 
 /// Describes the secret's current version: its number, its size, and when and by whom it was set.
 fn version_summary(model: &Model, secret: &Secret) -> String {
-    let Some(version) = secret.current_version() else { return "revoked".to_owned() };
+    let Some(version) = secret.current_version() else {
+        return wardroom_view::secrets::partly_revoked_label(secret).unwrap_or("revoked").to_owned();
+    };
     // Docker does not report the size.
     let size = if version.size == 0 { String::new() } else { format!("{}, ", format::count(version.size, "byte")) };
     let by_creator = history::by_actor(&model.cluster, &version.created_by);
