@@ -143,7 +143,7 @@ fn the_console_shows_a_failed_step_until_it_is_done() {
     assert!(site.logs_in(&url));
 
     site.server.sql("ALTER ROLE keeper LOGIN");
-    terminal.shows("closed, 5 of 5 done");
+    terminal.until("the leak is closed", |screen| screen.contains(" closed") && !screen.contains("not closed"));
     assert!(!site.logs_in(&url));
 }
 

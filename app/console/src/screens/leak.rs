@@ -222,17 +222,11 @@ fn fix_line(restart_count: usize, command: &str) -> Text {
     }
 }
 
-/// Returns a note such as `2 of 5 done` for the steps in closing a leak. If the leak is closed, no service is
-/// disrupted, and only manual cleanup such as deleting backups remains, it gives the leak's state instead.
+/// Says whether the leak is closed. The steps are not counted, because this screen lists other ones than the report.
 fn progress_note(model: &Model, exposure: &Exposure) -> Text {
-    let rows = step_rows(model);
-    let done_count = rows.iter().filter(|row| row.is_done()).count();
-    let has_disrupted_services = !model.screen_cache.disruptions.is_empty();
-    if done_count == rows.len() {
-        good(format!("{} {}, {done_count} of {done_count} done", symbol::GOOD, exposure.describe_state()))
-    } else if exposure.is_closed() && !has_disrupted_services {
-        warning(format!("{} {}", symbol::WARNING, exposure.describe_state()))
+    if exposure.is_closed() && step_rows(model).iter().all(StepRow::is_done) {
+        good(format!("{} {}", symbol::GOOD, exposure.describe_state()))
     } else {
-        warning(format!("{done_count} of {} done", rows.len()))
+        warning(format!("{} {}", symbol::WARNING, exposure.describe_state()))
     }
 }
