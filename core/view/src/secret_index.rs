@@ -4,11 +4,11 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{
     Change, FileRecord, FileRecordState, Kind, ObjectKey, Rotation, RotationPhase, Secret, Service, WatchMessage,
     change, watch_message,
 };
+use wardroom_api::{ClusterView, service_of};
 
 use crate::copies::old_values;
 use crate::evidence::{self, Evidence};
@@ -335,8 +335,13 @@ impl SecretIndex {
             entry.erasing_state_from_ms = first_overdue_erasure_ms(view, secret_id, &unerased);
             return;
         }
-        // A file that awaits erasure gets no grace period, so the start time is in the past.
-        entry.erasing_state_from_ms = Some(0);
+        let mut files = entry.pending_erasures.keys().filter_map(|key| view.file_records.get(key));
+        entry.erasing_state_from_ms = if files.all(|file| is_stranded_but_granted(view, file)) {
+            first_overdue_erasure_ms(view, secret_id, &unerased)
+        } else {
+            // A file that awaits erasure gets no grace period, so the start time is in the past.
+            Some(0)
+        };
 
         // The map is moved out of the entry during the loop, because `recount_file` borrows the whole index.
         let mut pending_erasures = std::mem::take(&mut entry.pending_erasures);
@@ -497,6 +502,19 @@ impl SecretIndex {
     }
 }
 
+/// Whether the file is on an unreachable worker, and has a value that its service should still have. Its task was only
+/// moved, which is a problem of the node and not of the secret.
+fn is_stranded_but_granted(view: &ClusterView, file: &FileRecord) -> bool {
+    if !view.nodes.get(&file.node_id).is_some_and(|node| members::is_node_unreachable(view, node)) {
+        return false;
+    }
+    let Some(secret) = view.secrets.get(&file.secret_id) else { return false };
+    let Some(service) = view.service_named(service_of(&file.task_name)) else { return false };
+    let mut grants = grants::of_service(service).iter().filter(|grant| grant.secret_id == secret.id);
+    grants.any(|grant| file.version == if grant.pinned == 0 { secret.current } else { grant.pinned })
+        && secrets::is_value_stored(view, &secret.id, file.version)
+}
+
 fn unreachable_nodes(view: &ClusterView) -> BTreeSet<String> {
     view.nodes.values().filter(|node| members::is_node_unreachable(view, node)).map(|node| node.id.clone()).collect()
 }
@@ -601,6 +619,22 @@ mod tests {
         let action =
             if removed { object.key().map(change::Action::Removed) } else { Some(change::Action::Put(object)) };
         Change { action }
+    }
+
+    #[test]
+    fn a_file_on_a_lost_worker_is_a_problem_of_the_secret_only_if_its_value_should_be_gone() {
+        for (version, state) in [(2, SecretState::Ok), (1, SecretState::Erasing)] {
+            let versions = vec![testing::version(1, VersionState::Revoked), testing::version(2, VersionState::Current)];
+            let secret = Secret { current: 2, versions, ..testing::secret("s", "db") };
+            let spec = ServiceSpec { grants: vec![testing::grant("s", "db")], ..testing::spec("web", 1) };
+            let (node_id, secret_id, task_name) = ("n".into(), "s".into(), "web.1".into());
+            let file =
+                FileRecord { node_id, secret_id, task_name, version, erasure_pending: true, ..FileRecord::default() };
+            let node = Node { state: NodeState::Down.into(), ..testing::node("n", "w1") };
+            let view =
+                testing::view().with(secret.clone()).with(testing::service("v", spec)).with(node).with(file).build();
+            assert_eq!(SecretIndex::build(&view, 0).state(&secret, 0), state);
+        }
     }
 
     #[test]

@@ -191,7 +191,7 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     let filters = Filters::parse(&list.filters, FILTERS)?;
     // A secret's state depends on several other kinds of objects, so we read those only to filter by state.
     let states = if filters.has("state") {
-        let kinds = [Kind::Secret, Kind::Service, Kind::Rotation, Kind::FileRecord];
+        let kinds = [Kind::Secret, Kind::Service, Kind::Rotation, Kind::FileRecord, Kind::Node];
         SecretIndex::build(&session.summary(&kinds).await?, time::now_ms())
     } else {
         SecretIndex::default()
