@@ -217,6 +217,7 @@ fn a_file_that_was_only_sent_is_not_counted_as_in_memory() {
     assert!(after(&mut play, 5_000).contains("wrk-1 unreachable for"), "{}", play.screen());
     play.hides("receiving");
     assert_eq!(play.model.states.total_files.unknown, held);
+    play.keys("6").select("wrk-1").shows(&format!("it had {held} files, and was assigned 1 more"));
 }
 
 #[test]

@@ -223,9 +223,14 @@ fn consequences_of_loss(model: &Model, node: &Node) -> Vec<Text> {
     if files.total() == 0 {
         lines.push(good(symbol::GOOD) + plain(" it has no secrets in memory"));
     } else {
-        let verb = if files.sent + files.unknown + files.unanswered > 0 { "may have" } else { "has" };
-        let file_count = format::count(files.total(), "file");
-        lines.push(warning(symbol::WARNING) + plain(format!(" it {verb} {file_count}: rotate those secrets")));
+        let verb = if files.unknown + files.unanswered > 0 { "had" } else { "has" };
+        let file_count = format::count(files.held(), "file");
+        let assigned = match files.total() - files.held() {
+            0 => String::new(),
+            count => format!(", and was assigned {} more", format::number(count)),
+        };
+        lines
+            .push(warning(symbol::WARNING) + plain(format!(" it {verb} {file_count}{assigned}: rotate those secrets")));
     }
     if files.erasure_pending > 0 {
         lines.push(bad(format!("{} {} still to be erased", symbol::BAD, format::count(files.erasure_pending, "file"))));

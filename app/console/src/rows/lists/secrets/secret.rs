@@ -212,7 +212,11 @@ pub fn file_dots(files: FileCounts, max_symbols: usize) -> Text {
 }
 
 pub fn files_cell(files: FileCounts) -> Cell {
-    if files.total() == 0 { dim(symbol::NOTHING).into() } else { file_dots(files, FILE_DOTS).by_number(files.total()) }
+    match files.total() {
+        0 => dim(symbol::NOTHING).into(),
+        total if total == files.unanswered => dim(symbol::UNKNOWN).by_number(total),
+        total => file_dots(files, FILE_DOTS).by_number(total),
+    }
 }
 
 /// Returns the team of the operator who is using this console, if that operator is in one.
