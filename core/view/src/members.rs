@@ -3,7 +3,7 @@
 use wardroom_api::v1::{JoinTokenInfo, Node, NodeState, Operator, OperatorRole, Role, Task, TaskState};
 use wardroom_api::{ClusterView, Labeled, NodeMessage, RaftRole};
 
-use crate::managers;
+use crate::{format, managers};
 
 /// The nodes that are lasting members of the cluster. This leaves out nodes that have left. It also leaves out runners,
 /// the temporary nodes that exist only while one program runs.
@@ -103,6 +103,13 @@ pub fn is_unreachable_runner(node: &Node) -> bool {
 /// Whether the node is unreachable, either as a manager or as a worker.
 pub fn is_node_unreachable(view: &ClusterView, node: &Node) -> bool {
     is_down(node) || is_disconnected(node) || view.unreachable_managers.contains_key(&node.id)
+}
+
+/// The service's active tasks whose workers cannot receive a change at present.
+pub fn cut_off_tasks<'a>(view: &'a ClusterView, service_id: &'a str) -> impl Iterator<Item = &'a Task> {
+    view.tasks_of_service(service_id).filter(|task| {
+        format::is_active(task) && view.nodes.get(&task.node_id).is_some_and(|node| is_node_unreachable(view, node))
+    })
 }
 
 /// The age, expiry date and usage of the join token for a role. The token itself is never part of a view.

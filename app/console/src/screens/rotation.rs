@@ -7,7 +7,7 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, RotationPhase, RotationProgress, Task, TaskState};
 use wardroom_api::{ClusterView, Labeled};
 use wardroom_spec::config_name::display_name;
-use wardroom_view::{Capabilities, copies, format, history, rotations, secrets, time};
+use wardroom_view::{Capabilities, copies, format, history, members, rotations, secrets, time};
 
 use super::charts::diagram::draw_flat_tree;
 use super::parts::layout::{
@@ -155,9 +155,11 @@ pub fn title_note(model: &Model, rotation: &Rotation) -> Text {
 }
 
 /// Estimates the milliseconds until every task has the new version, from the time that the updated tasks took. `None`
-/// if the rotation is not moving forward, or if no task or every task is updated.
+/// if the rotation is not moving forward or waits for an unreachable worker, or if no task or every task is updated.
 fn time_to_go(view: &ClusterView, rotation: &Rotation, now_ms: i64) -> Option<i64> {
-    if rotation.paused || !is_rolling_forward(rotation) {
+    let awaits_worker =
+        rotation.services.iter().any(|service| members::cut_off_tasks(view, &service.service_id).next().is_some());
+    if rotation.paused || !is_rolling_forward(rotation) || awaits_worker {
         return None;
     }
     let progress = rotations::progress(view, rotation);

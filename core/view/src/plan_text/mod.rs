@@ -9,6 +9,8 @@ mod rotation;
 mod subject;
 pub mod summary;
 
+use std::collections::BTreeSet;
+
 use wardroom_api::v1::{CheckLevel, Plan};
 use wardroom_api::{ClusterView, ValueCheck};
 
@@ -19,7 +21,7 @@ pub use self::outline::{Outline, PlannedStep, StableFile};
 pub use self::revocation::PlannedRevocation;
 use self::rotation::Description;
 pub use self::rotation::PlannedRotation;
-use crate::{Capabilities, format};
+use crate::{Capabilities, copies, format, members};
 
 /// A plan as it is shown to the user.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -55,6 +57,25 @@ impl PlanText {
     pub fn checks_besides_verdict(&self) -> impl Iterator<Item = &PlanLine> {
         self.lines.iter().filter(|line| line.subject.is_empty() && line.text != self.verdict)
     }
+}
+
+/// Warns of the tasks of these services that a change cannot reach, except those on the `known` hosts.
+fn cut_off_warning<'a>(
+    view: &ClusterView,
+    service_ids: impl Iterator<Item = &'a str>,
+    known: &[String],
+) -> Option<String> {
+    let mut locations = BTreeSet::new();
+    for id in service_ids {
+        for task in members::cut_off_tasks(view, id) {
+            let host = view.hostname(&task.node_id);
+            if known.iter().all(|name| name != host) {
+                locations.insert(format!("{} on {host}", format::with_hostnames(view, &task.name)));
+            }
+        }
+    }
+    let list = copies::abbreviated_list(&Vec::from_iter(locations));
+    (!list.is_empty()).then(|| format!("{list} cannot be reached, and cannot get this change yet"))
 }
 
 /// Chooses the one-line verdict of a plan, and its severity.

@@ -59,7 +59,9 @@ pub(super) fn describe(plan: &Plan, rotated: &PlannedRotation, view: &ClusterVie
         lines.extend(merge_similar_lines(pinned_grant_lines(view, secret)));
         let has_value_to_replace = secret.current > 0;
         if has_value_to_replace {
-            let (old_value, text) = describe_old_value(plan, view, secret, rotated, erasure_delay.is_some());
+            // `stays` also lists the workers that are cut off but not marked as down yet.
+            let is_delayed = erasure_delay.is_some() || (rotated.erases_old && !plan.stays.is_empty());
+            let (old_value, text) = describe_old_value(plan, view, secret, rotated, is_delayed);
             let is_outlined = old_value != OldValue::ErasedWhenUnused;
             lines.push(PlanLine { is_outlined, ..PlanLine::sentence(format!("v{}", secret.current), text) });
             outline = Outline::new(view, secret, &services, old_value).filter(|_| plan.runnable);
@@ -69,6 +71,10 @@ pub(super) fn describe(plan: &Plan, rotated: &PlannedRotation, view: &ClusterVie
         let erasure_note = if rotated.erases_old { ", and the old value is erased" } else { "" };
         lines.push(PlanLine::sentence(subject, format!("each get a new value{erasure_note}")));
         lines.extend(service_lines(&services));
+    }
+    // The leader warns only of the workers that have the current value.
+    if let Some(text) = super::cut_off_warning(view, services.iter().map(|service| service.id), &plan.stays) {
+        lines.push(PlanLine { level: CheckLevel::Warn, ..PlanLine::sentence("", text) });
     }
     Description { erasure_delay, lines, outline }
 }

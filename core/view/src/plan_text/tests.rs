@@ -103,3 +103,21 @@ fn equal_steps_are_joined_and_a_refusal_decides() {
         .to_vec();
     assert_eq!((text(&plan).level, text(&plan).verdict), (CheckLevel::Blocked, "no quorum".to_owned()));
 }
+
+fn with_cut_off_task() -> ClusterView {
+    let mut view = view(&["db"]);
+    service(&mut view, "web", "", &["db"], &[TaskState::Running]);
+    view.nodes.insert("n".into(), testing::node("n", "w2"));
+    view.unreachable_managers.insert("n".into(), "no answer".into());
+    view
+}
+
+#[test]
+fn a_rotation_warns_of_a_cut_off_worker_and_promises_no_erasure_there() {
+    let view = with_cut_off_task();
+    assert_eq!(described(&view, false).0, "web.1 on w2 cannot be reached, and cannot get this change yet");
+    let rotated = PlannedRotation { secret_ids: vec!["db".into()], erases_old: true, restored_version: None };
+    let plan = Plan { stays: vec!["w2".into()], ..Plan::default() };
+    let lines = PlanText::new(&plan, Some(&rotated), &view, NOW).lines;
+    assert_eq!(lines.last().unwrap().text, "stays for now, and is erased once nothing needs it");
+}
