@@ -121,9 +121,12 @@ impl Exposure {
         secrets::version_names(self.versions.iter().copied())
     }
 
-    /// Describes when the managers stored the value, such as `3 Nov 09:12 until now`.
+    /// Describes when the value existed, such as `3 Nov 09:12 until now`. It has no end while a copy may remain.
     pub fn describe_period(&self) -> String {
-        format_period(self.created_at_ms, self.destroyed_at_ms)
+        let may_remain = !self.suspect_machines.is_empty()
+            || self.holders.iter().any(|holder| holder.until_ms().is_none())
+            || self.steps.iter().any(|step| step.evidence == Evidence::Unknown);
+        format_period(self.created_at_ms, self.destroyed_at_ms.filter(|_| !may_remain))
     }
 
     /// The text to show in place of an empty list of holders.
@@ -366,6 +369,7 @@ fn has_write_off(records: &[&AuditRecord], machine: &SuspectMachine, secret: &Se
 /// Formats a period as `3 Nov 09:12 until 4 Nov 10:00`, or as `3 Nov 09:12 until now` if it has no end.
 fn format_period(from_ms: i64, until_ms: Option<i64>) -> String {
     let end = match until_ms {
+        Some(UNKNOWN_TIME_MS) if from_ms == UNKNOWN_TIME_MS => return "at an unknown time".to_owned(),
         Some(until_ms) => format_time(until_ms),
         None => "now".to_owned(),
     };

@@ -52,6 +52,7 @@ fn the_report_names_holders_backups_and_the_file_that_is_left() {
         (22, receipt(Erasure, "db", 1, "w1", "web.1")),
         (200, change("backup.read", "prod")),
     ]);
+    assert!(exposure(&view, 1, &records).describe_period().ends_with("until now"));
     insta::assert_snapshot!(exposure(&view, 1, &records).to_markdown("prod", 86_400_000));
 }
 
