@@ -210,7 +210,7 @@ fn delivery_link(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, fi
             )
         }
         FileRecordState::Pending | FileRecordState::Unspecified => {
-            Link::waiting(Step::Delivery, format!("v{version} was sent to {host}, which has not confirmed it yet"))
+            Link::waiting(Step::Delivery, format!("v{version} is assigned to {host}, which has not confirmed it yet"))
                 .with_command(format!("wardroom node inspect {} --pretty", task.node_id))
         }
     }

@@ -230,7 +230,8 @@ fn the_check_stops_at_the_workers_report() {
     let (step, holds, text, _) = broken(|view| view.file_records.clear());
     assert_eq!((step, holds), (Step::Delivery, StepResult::Waiting));
     assert_eq!(text, "v1 not yet sent to host");
-    let (_, holds, _, _) = broken(|view| file_record(view).set_state(FileRecordState::Pending));
+    let (_, holds, text, _) = broken(|view| file_record(view).set_state(FileRecordState::Pending));
+    assert_eq!(text, "v1 is assigned to host, which has not confirmed it yet");
     assert_eq!(holds, StepResult::Waiting);
     let (step, holds, text, _) = broken(|view| {
         file_record(view).set_state(FileRecordState::Failed);
