@@ -35,7 +35,7 @@ impl Plan {
 
     /// Formats the plan with one line for each step.
     pub fn text(&self, view: &ClusterView, now_ms: i64) -> PlanText {
-        self.format_effects(&v1::Plan { checks: self.all_checks(), ..self.effects.clone() }, view, now_ms)
+        self.format_effects(v1::Plan { checks: self.all_checks(), ..self.effects.clone() }, view, now_ms)
     }
 
     /// Formats the plan for the console, with additional `warnings`. Steps that revoke a secret or change which
@@ -56,15 +56,16 @@ impl Plan {
         // `condense` removes the steps that it summarizes from `effects`. The summaries go before the other steps.
         let mut summary_lines = revocation::condense(&mut effects, &self.revoked, view);
         summary_lines.extend(grants::condense(&mut effects, &self.grants, view));
-        let mut text = self.format_effects(&effects, view, now_ms);
+        let mut text = self.format_effects(effects, view, now_ms);
         text.lines.splice(..0, summary_lines);
         Overview { title: self.full_title(view), text, routes: grants::routes(&self.grants, view) }
     }
 
     /// Formats `effects` for display. If the managers haven't checked the plan, the text ends with a caveat instead of
     /// claiming that there is no problem.
-    fn format_effects(&self, effects: &v1::Plan, view: &ClusterView, now_ms: i64) -> PlanText {
-        let mut text = PlanText::new(effects, self.rotated.as_ref(), view, now_ms);
+    fn format_effects(&self, mut effects: v1::Plan, view: &ClusterView, now_ms: i64) -> PlanText {
+        effects.checks.extend(grants::cut_off_warning(&self.grants, view).map(warning));
+        let mut text = PlanText::new(&effects, self.rotated.as_ref(), view, now_ms);
         if text.level == CheckLevel::Ok && !self.is_checked {
             let caveat = if self.lacks_value { "the value is checked when the command runs" } else { UNCHECKED_CAVEAT };
             caveat.clone_into(&mut text.verdict);

@@ -14,6 +14,7 @@ use crate::output::{Ask, Plan, ReviewedCluster};
 /// The kinds of objects that are needed to describe the plan of a rotation.
 const KINDS_FOR_ROTATION_PLAN: &[Kind] =
     &[Kind::Cluster, Kind::Secret, Kind::Service, Kind::Task, Kind::Node, Kind::FileRecord, Kind::Rotation];
+const KINDS_FOR_GRANT_PLAN: &[Kind] = &[Kind::Service, Kind::Task, Kind::Node];
 
 /// The data that a plan needs to work out where a revoked value will still exist: the copies on nodes, the backups and
 /// the audit records.
@@ -153,10 +154,11 @@ impl Session {
         if plan.kind == Kind::Cluster && plan.name.is_empty() {
             plan.name = self.cluster().await?.name;
         }
-        // Displaying the plan of a rotation requires a view of the cluster. The console, which follows changes itself,
-        // already has a view, so we only fetch one for the command line.
-        let needs_view = plan.rotated.is_some() && !frontend.follows_changes();
-        let view = if needs_view { self.view(KINDS_FOR_ROTATION_PLAN).await? } else { ClusterView::default() };
+        // Displaying the plan of a rotation or a grant requires a view of the cluster. The console, which follows
+        // changes itself, already has a view, so we only fetch one for the command line.
+        let needs_view = (plan.rotated.is_some() || !plan.grants.is_empty()) && !frontend.follows_changes();
+        let kinds = if plan.rotated.is_some() { KINDS_FOR_ROTATION_PLAN } else { KINDS_FOR_GRANT_PLAN };
+        let view = if needs_view { self.view(kinds).await? } else { ClusterView::default() };
         frontend.review(plan, &ReviewedCluster { name: self.target.to_string(), view: &view }, &self.output)
     }
 

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{CheckLevel, Grant, Plan, PlanAction, Secret, Service};
+use wardroom_api::v1::{Grant, Plan, PlanAction, Secret, Service};
 
 use super::{PlanLine, Verb};
 use crate::{access, copies, format, grants, members, secrets};
@@ -165,6 +165,13 @@ pub fn condense(plan: &mut Plan, edits: &[GrantEdit], view: &ClusterView) -> Vec
     lines
 }
 
+/// Warns of the tasks that `edits` cannot reach at present.
+pub fn cut_off_warning(edits: &[GrantEdit], view: &ClusterView) -> Option<String> {
+    let names: BTreeSet<&str> = edits.iter().map(|edit| edit.service.as_str()).collect();
+    let services = names.into_iter().filter_map(|name| view.service_named(name));
+    super::cut_off_warning(view, services.map(|service| service.id.as_str()), &[])
+}
+
 fn are_about_one_secret(edits: &[&GrantEdit]) -> bool {
     edits.windows(2).all(|pair| pair[0].grant.secret_name == pair[1].grant.secret_name)
 }
@@ -183,7 +190,9 @@ fn services_line(verb: Verb, edits: &[&GrantEdit], task_verb: &str, note: &str, 
         format!("the tasks {task_verb} {files}")
     } else {
         let tasks = existing_services.iter().flat_map(|service| view.tasks_of_service(&service.id));
-        match tasks.filter(|task| format::is_active(task)).count() {
+        let cut_off = existing_services.iter().flat_map(|service| members::cut_off_tasks(view, &service.id)).count();
+        match tasks.filter(|task| format::is_active(task)).count() - cut_off {
+            0 if cut_off > 0 => "no task can be reached now".to_owned(),
             0 => "no task runs now".to_owned(),
             1 => format!("1 task {task_verb}s {files}{note}"),
             count => format!("{} {task_verb} {files}{note}", format::count(count, "task")),
@@ -196,16 +205,11 @@ fn services_line(verb: Verb, edits: &[&GrantEdit], task_verb: &str, note: &str, 
 /// grants.
 fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
     let mut new_workers = BTreeSet::new();
-    let mut unreachable_workers = BTreeSet::new();
     let mut services_by_operator: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
     for edit in added {
         let Some(secret) = find_granted_secret(view, &edit.grant) else { continue };
         if let Some(service) = view.service_named(&edit.service) {
             new_workers.extend(workers_without_secret(view, service, secret));
-            let tasks = view.tasks_of_service(&service.id).filter(|task| format::is_active(task));
-            let nodes = tasks.filter_map(|task| view.nodes.get(&task.node_id));
-            let unreachable = nodes.filter(|node| members::is_node_unreachable(view, node));
-            unreachable_workers.extend(unreachable.map(|node| node.hostname.clone()));
         }
         for operator in access::operators_gaining_access(view, secret, &edit.service) {
             services_by_operator.entry(operator.name.clone()).or_default().insert(edit.service.clone());
@@ -214,12 +218,6 @@ fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
 
     let pronoun = if are_about_one_secret(added) { "it" } else { "one of them" };
     let mut lines = Vec::new();
-    if !unreachable_workers.is_empty() {
-        new_workers.retain(|hostname| !unreachable_workers.contains(hostname));
-        let names = copies::abbreviated_list(&Vec::from_iter(unreachable_workers));
-        let line = PlanLine::sentence("", format!("{names} cannot be reached, and cannot get {pronoun} yet"));
-        lines.push(PlanLine { level: CheckLevel::Warn, ..line });
-    }
     if !new_workers.is_empty() {
         let text = format!("{} not have {pronoun} now", if new_workers.len() == 1 { "does" } else { "do" });
         lines.push(PlanLine::for_names(Verb::Reaches, Vec::from_iter(new_workers), "worker", text));

@@ -121,3 +121,11 @@ fn a_rotation_warns_of_a_cut_off_worker_and_promises_no_erasure_there() {
     let lines = PlanText::new(&plan, Some(&rotated), &view, NOW).lines;
     assert_eq!(lines.last().unwrap().text, "stays for now, and is erased once nothing needs it");
 }
+
+#[test]
+fn a_grant_names_cut_off_tasks_and_does_not_count_them() {
+    let view = with_cut_off_task();
+    let edits = [grants::GrantEdit::added("web", testing::grant("db", "other"))];
+    assert_eq!(grants::condense(&mut Plan::default(), &edits, &view)[0].text, "no task can be reached now");
+    assert!(grants::cut_off_warning(&edits, &view).unwrap().starts_with("web.1 on w2 cannot be reached"));
+}
