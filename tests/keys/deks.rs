@@ -57,7 +57,7 @@ fn a_shredded_secret_is_reported_as_unreadable_at_every_manager() {
     let plan = demo.run(&["secret", "revoke", "--shred", "--plan", "db"]).ok();
     assert!(plan.contains("manager-1, manager-2, manager-3"), "{plan}");
     let output = demo.run(&["secret", "revoke", "--shred", "--yes", "db"]).ok();
-    assert!(output.starts_with("db: revoked and destroyed, 1 erasure receipt"), "{output}");
+    assert!(output.starts_with("db: revoked and destroyed, no task has a file with it"), "{output}");
     for manager in ["manager-1", "manager-2", "manager-3"] {
         let line = format!("{manager}: old records have been unreadable since 20");
         assert!(output.contains(&line), "{output}");

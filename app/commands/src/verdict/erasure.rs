@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use wardroom_api::audit::{DOCKER_SWARM, Event};
-use wardroom_api::v1::{AuditFilter, AuditRecord, FileRecord, FileRecordState, Version, VersionState};
+use wardroom_api::v1::{AuditFilter, AuditRecord, FileRecord, Version, VersionState};
 use wardroom_api::{ClusterView, VersionScope};
 use wardroom_report::{Exit, Report};
 use wardroom_view::copies::{self, Copies, ErasureStatus, swarm};
@@ -149,12 +149,6 @@ impl<'a> Revocation<'a> {
         }
     }
 
-    /// Says how many files workers have confirmed as erased. For example, `2 erasure receipts`.
-    fn receipts_text(&self) -> String {
-        let erased = self.files.iter().filter(|file| file.state() == FileRecordState::Erased && !file.erasure_pending);
-        format::count(erased.count(), "erasure receipt")
-    }
-
     /// Returns the verdict on a revocation that is complete. It includes a warning if an admin gave up on (wrote off)
     /// any copy whose erasure was never confirmed, or if we can't tell.
     fn success(&self, inputs: &VerdictInputs<'_>) -> Verdict {
@@ -220,7 +214,7 @@ impl<'a> Revocation<'a> {
         let secret = inputs.view.secrets.get(self.secret_id);
         let is_on_all = secret.is_none_or(|secret| managers::unreachable_without(inputs.view, secret).is_empty());
         let scope = if is_on_all { "" } else { " on the reachable managers" };
-        format!("{reference}: revoked and destroyed{scope}, {}{assurance}", self.receipts_text())
+        format!("{reference}: revoked and destroyed{scope}{assurance}")
     }
 
     /// Returns a verdict while the managers are still replacing their disk keys to shred the value. Returns `None` if
@@ -295,9 +289,7 @@ impl<'a> Revocation<'a> {
                 .hint("a container keeps its files until it stops, or until its node is switched off");
         }
 
-        let receipts =
-            if capabilities.confirms_erasures { format!(" ({})", self.receipts_text()) } else { String::new() };
-        let revoked = format!("{reference} is revoked{receipts}");
+        let revoked = format!("{reference} is revoked");
         let mut reports = Vec::new();
         // `remaining` doesn't cover the value that the managers store for the revoked version itself. So if it lists
         // nothing, the erasure is incomplete only because they have yet to destroy that value.

@@ -85,7 +85,7 @@ fn a_revocation_warns_of_a_running_reader_and_of_a_backup() {
     let backup = BackupRecord { at_ms: 2_000, file: "a.age".into(), hostname: "m1".into(), ..BackupRecord::default() };
     view.monitoring = Some(Monitoring { backups: vec![backup], ..Monitoring::default() });
     let verdict = judged(&revocation(), &view, false);
-    assert_eq!(verdict.text, "db: revoked and destroyed, 1 erasure receipt, no task has a file with it");
+    assert_eq!(verdict.text, "db: revoked and destroyed, no task has a file with it");
     let notes: Vec<String> = verdict.notes.iter().map(Note::line).collect();
     assert_eq!(notes[0], "warning: restart the running programs that have read the value: web.1");
     assert_eq!(notes[2], "warning: 1 backup contains the value: 1 Jan 00:00 (a.age on m1)");
@@ -104,7 +104,7 @@ fn unreadable_records_are_no_proof_that_no_copy_was_written_off() {
     let view = cluster(&[VersionState::Destroyed], FileRecordState::Erased);
     let inputs = VerdictInputs { view: &view, records: Err("no leader"), now_ms: 10_000, has_stalled: false };
     let verdict = Verdict::of(&revocation(), 9, &inputs);
-    assert_eq!(verdict.text, "db: revoked and destroyed, 1 erasure receipt");
+    assert_eq!(verdict.text, "db: revoked and destroyed");
     assert_eq!(verdict.notes[0].line(), "warning: cannot determine whether a copy was written off: no leader");
 }
 
@@ -113,7 +113,7 @@ fn an_erasure_without_its_receipt_stalls_and_names_the_task() {
     let view = cluster(&[VersionState::Revoked], FileRecordState::Present);
     assert_eq!(judged(&revocation(), &view, false).text, "db is revoked; waiting for 1 confirmation of its erasure");
     let error = judged(&revocation(), &view, true).into_result().unwrap_err();
-    assert_eq!(error.message, "db is revoked (0 erasure receipts), but the erasure is not confirmed yet: web.1 on w1");
+    assert_eq!(error.message, "db is revoked, but the erasure is not confirmed yet: web.1 on w1");
     assert_eq!(error.exit, Exit::Timeout);
 }
 
@@ -121,7 +121,7 @@ fn an_erasure_without_its_receipt_stalls_and_names_the_task() {
 fn an_erasure_that_waits_only_for_the_managers_says_so() {
     let view = cluster(&[VersionState::Revoked], FileRecordState::Erased);
     let error = judged(&revocation(), &view, true).into_result().unwrap_err();
-    assert_eq!(error.message, "db is revoked (1 erasure receipt), but the managers have not destroyed the value yet");
+    assert_eq!(error.message, "db is revoked, but the managers have not destroyed the value yet");
     assert_eq!(error.exit, Exit::Timeout);
 }
 
