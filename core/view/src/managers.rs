@@ -146,20 +146,16 @@ pub fn is_learner(view: &ClusterView, node: &Node) -> bool {
 /// Merges the elections that the managers have seen into one list, oldest first.
 pub fn elections(view: &ClusterView) -> Vec<Election> {
     let mut by_term: BTreeMap<u64, Election> = BTreeMap::new();
-    for election in view.managers.values().flat_map(|status| &status.elections) {
-        let merged = by_term.entry(election.term).or_insert_with(|| election.clone());
-        // A manager that restarted reports its restart as the start of the current term. So the earliest time that any
-        // manager reports is the real one.
-        merged.at_ms = merged.at_ms.min(election.at_ms);
-        merged.gap_ms = merged.gap_ms.max(election.gap_ms);
-    }
-
-    // Each manager measures on its own how long the cluster had no leader, and above we took the longest time. If the
-    // election's winner has a measurement, use that instead, because it is available as soon as there is a leader.
     for status in view.managers.values() {
         for election in &status.elections {
-            if election.leader == status.node_id && election.gap_ms > 0 {
-                by_term.entry(election.term).and_modify(|merged| merged.gap_ms = election.gap_ms);
+            let merged = by_term.entry(election.term).or_insert_with(|| Election { gap_ms: 0, ..election.clone() });
+            // A manager that restarted reports its restart as the start of the current term. So the earliest time that
+            // any manager reports is the real one.
+            merged.at_ms = merged.at_ms.min(election.at_ms);
+            // Each manager measures a different time without a leader. Using only the winner's keeps the figure from
+            // changing as managers come and go.
+            if election.leader == status.node_id {
+                merged.gap_ms = election.gap_ms;
             }
         }
     }
@@ -261,7 +257,7 @@ mod tests {
         view.managers =
             [status("a", vec![election(3, 900, 0)]), status("b", vec![election(2, 100, 0), election(3, 500, 6)])]
                 .into();
-        assert_eq!(elections(&view), [election(2, 100, 0), election(3, 500, 6)]);
+        assert_eq!(elections(&view), [election(2, 100, 0), election(3, 500, 0)]);
         view.managers.extend([status("a", vec![election(3, 499, 4)])]);
         assert_eq!(elections(&view)[1].gap_ms, 4, "the winner has measured it");
     }

@@ -98,7 +98,7 @@ mod tests {
         leadership.observe(&view(Some(("a", 4))), 1000);
         let mut next = view(Some(("a", 6)));
         if let Some(status) = next.managers.get_mut("a") {
-            status.elections.push(Election { term: 6, gap_ms: 85, ..Default::default() });
+            status.elections.push(Election { term: 6, leader: "a".into(), gap_ms: 85, ..Default::default() });
         }
         let message = leadership.observe(&next, 9000);
         assert_eq!(message.as_deref(), Some("a is the leader again, after 85ms without a leader"));
