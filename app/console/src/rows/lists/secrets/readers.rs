@@ -41,7 +41,8 @@ pub static READERS: Description = Description {
         actions::ROLL_BACK_SECRET,
         Binding::change("withdraw", &[char_key('x')], OperationId::WithdrawSecret)
             .bar("remove access")
-            .help("stop this service from reading it"),
+            .help("stop this service from reading it")
+            .only_if(|_, row| row.service.is_some()),
         actions::EDIT_SECRET,
         actions::SHOW_LEAK,
         actions::WRITE_OFF_COPIES,
