@@ -217,6 +217,8 @@ fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Versi
         bad(symbol::BAD) + " failed".into()
     } else if running_rotation(model, secret).is_some_and(|rotation| rotation.to == version.number) {
         FileState::Arriving.symbol() + plain(" rolling out")
+    } else if version.state() == VersionState::Current {
+        dim(format!("{} current", symbol::NOTHING))
     } else if secrets::is_value_stored(view, &secret.id, version.number) {
         dim(format!("{} kept", symbol::NOTHING))
     } else if !ErasureStatus::after_revoke(view, &secret.id, VersionScope::One(version.number)).is_complete() {
