@@ -65,7 +65,8 @@ fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node)
     } else {
         draw_manager(canvas, left, model, node);
     }
-    let inner = canvas.section(right, "If it is lost", Text::default());
+    let title = if members::is_node_unreachable(&model.cluster, node) { "If it stays away" } else { "If it is lost" };
+    let inner = canvas.section(right, title, Text::default());
     canvas.lines(inner, consequences_of_loss(model, node).iter().flat_map(|text| wrapped(text, wrap_width(inner))));
     draw_latest_records(canvas, free_space(canvas, right), model, node);
 }
