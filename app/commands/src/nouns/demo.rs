@@ -119,7 +119,9 @@ async fn request_fault(fault: Fault, node: &str, session: &Session) -> Result<Fa
 /// Plans a fault of the node `name`, with a warning if the cluster will lose its quorum or its leader.
 async fn fault_plan(option: &FaultOption, name: &str, session: &Session) -> Result<Plan, Report> {
     let clears_fault = matches!(option.fault, Fault::Start | Fault::Thaw | Fault::Join | Fault::FreeDisk);
-    let (title, action) = if clears_fault { ("Recover", PlanAction::Swap) } else { ("Break", PlanAction::Cut) };
+    let title = if clears_fault { "Recover" } else { "Break" };
+    // `cut` is also the name of a fault, so it must not label the others.
+    let action = if option.fault == Fault::Cut { PlanAction::Cut } else { PlanAction::Unspecified };
     let mut plan = Plan::new(format!("{title} {name}"), "do it", name).with_step(action, name, option.effect);
     // Clearing a fault must work even if all managers are unreachable, so this plan does not read the cluster.
     if clears_fault {
