@@ -46,7 +46,10 @@ impl PlanText {
         }
         // A warning or refusal is about the whole change, so its line has an empty subject.
         let problems = plan.checks.iter().filter(|check| check.level() != CheckLevel::Ok);
-        lines.extend(problems.map(|check| PlanLine { level: check.level(), ..PlanLine::sentence("", &check.text) }));
+        lines.extend(problems.map(|check| PlanLine {
+            level: check.level(),
+            ..PlanLine::sentence("", format::with_hostnames(view, &check.text))
+        }));
 
         let (level, verdict) = choose_verdict(erasure_delay, &lines);
         Self { level, verdict, lines, outline }

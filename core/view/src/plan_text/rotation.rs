@@ -258,7 +258,8 @@ fn effect_on_tasks(
     // With `on-change=auto`, a task gets the new file, and is replaced if its program does not read it in time.
     let can_replace_tasks = !spec.one_off && spec.executor() != Executor::Files;
     let task_names = if can_replace_tasks { tasks_that_may_restart(view, active_tasks, grants) } else { Vec::new() };
-    let restart_note = describe_possible_restarts(&task_names, update_settings.monitor_ms);
+    let restart_note =
+        format::with_hostnames(view, &describe_possible_restarts(&task_names, update_settings.monitor_ms));
     let may_restart = !task_names.is_empty();
     let summary = if may_restart { "restart if unread" } else { "no restart" };
     Effect { may_restart, ..Effect::simple("get", format!("{files}{restart_note}"), summary) }
