@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::killed_workers::KilledWorkers;
 use crate::until::{exit_of, until};
 
-/// A script for `run` that prints the secret `$0`. Unlike with `cat`, wardroom does not see that it passes the value on.
+/// A script for `run` that prints the secret `$0`. wardroom would see that `cat` passes the value on.
 pub const STEAL: &str = "dd status=none if=$WARDROOM_SECRETS_DIR/$0";
 
 /// The binary under test: `WARDROOM_BIN`, or the path that Cargo gave the calling test.

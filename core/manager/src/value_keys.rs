@@ -31,7 +31,7 @@ impl ValueKeys {
         let mut texts = BTreeSet::new();
         for piece in decoded {
             let mut tokens = tokens_in(&piece.whole).peekable();
-            if tokens.peek().is_none() {
+            if tokens.peek().is_none() && (!is_address(&piece.whole) || value.equals(&piece.whole)) {
                 texts.insert(without_quotes(&piece.whole));
             }
             texts.extend(tokens.map(<[u8]>::to_vec));
@@ -160,6 +160,11 @@ fn words(value: &SecretBytes) -> impl Iterator<Item = &[u8]> {
 fn looks_like_password(word: &[u8]) -> bool {
     let kinds = [u8::is_ascii_lowercase, u8::is_ascii_uppercase, u8::is_ascii_digit];
     tokens_in(word).next().is_some() || (word.len() >= WINDOW && kinds.iter().all(|kind| word.iter().any(kind)))
+}
+
+/// Whether the text looks like `db-1.internal` or `10.0.0.1:5432`.
+fn is_address(text: &[u8]) -> bool {
+    text.contains(&b'.') && text.iter().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'.' | b'-' | b':'))
 }
 
 fn without_quotes(text: &[u8]) -> Vec<u8> {

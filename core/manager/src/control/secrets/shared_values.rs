@@ -1,10 +1,10 @@
 //! Finds the other secrets and the settings that have a value which an operator is about to replace or destroy.
 
+use wardroom_state::Feature;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{SharedSetting, SharedValue, is_sensitive};
 use wardroom_state::validate::CONFIG_PREFIX;
-use wardroom_state::Feature;
 
 use crate::auth::member::Member;
 use crate::control::call::Call;
