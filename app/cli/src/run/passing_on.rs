@@ -11,6 +11,8 @@ const PRINTERS: [&str; 16] = [
 ];
 /// Programs that copy their input into a file.
 const COPIERS: [&str; 3] = ["cp", "install", "tee"];
+/// Programs that have a server start another program, which is therefore not among our descendants.
+const LAUNCHERS: [&str; 8] = ["at", "batch", "byobu", "pm2", "screen", "systemd-run", "tmux", "zellij"];
 /// Programs that make no use of a value.
 const BYSTANDERS: [&str; 8] = ["[", "cd", "chmod", "chown", "mkdir", "set", "test", "umask"];
 
@@ -31,7 +33,8 @@ impl Output {
 }
 
 pub(super) fn passes_values_on(command: &[String], output: Output) -> bool {
-    leaves_containers(command) || only_copies(command, output)
+    let invocation = Invocation::of(command);
+    leaves_containers(command) || invocation.has_any(&LAUNCHERS) || invocation.only_copies(output)
 }
 
 /// Whether the command, or its inline script, has Docker's client create containers that outlive it.
@@ -46,20 +49,40 @@ fn leaves_containers(command: &[String]) -> bool {
     has_any(&["create", "deploy", "up", "update"]) || is_detached || (has_any(&["run"]) && !has_any(&["--rm"]))
 }
 
-/// Whether the command, or its inline script, does nothing with the values but to copy them for somebody else.
-fn only_copies(command: &[String], output: Output) -> bool {
-    let (programs, has_redirection) = match command {
-        [shell, option, script, ..] if shell.ends_with("sh") && option.starts_with('-') && option.ends_with('c') => {
-            (programs_in(script), script.contains('>'))
-        }
-        _ => (Vec::from_iter(program_of(command.iter().map(String::as_str))), false),
-    };
-    let has_any = |wanted: &[&str]| programs.iter().any(|program| wanted.contains(program));
-    let is_tool = |program: &&str| PRINTERS.iter().chain(&COPIERS).chain(&BYSTANDERS).any(|tool| tool == program);
-    let refers_to_value = has_any(&["env", "envsubst", "printenv"])
-        || command.iter().any(|argument| argument.contains('$') || argument.contains("/run/secrets"));
-    let is_kept = has_any(&COPIERS) || (has_any(&PRINTERS) && (output == Output::Captured || has_redirection));
-    programs.iter().all(is_tool) && refers_to_value && is_kept
+/// The programs that a command, or its inline script, starts.
+struct Invocation<'a> {
+    programs: Vec<&'a str>,
+    has_redirection: bool,
+    has_variable_or_secret_path: bool,
+}
+
+impl<'a> Invocation<'a> {
+    fn of(command: &'a [String]) -> Self {
+        let (programs, has_redirection) = match command {
+            [shell, option, script, ..]
+                if shell.ends_with("sh") && option.starts_with('-') && option.ends_with('c') =>
+            {
+                (programs_in(script), script.contains('>'))
+            }
+            _ => (Vec::from_iter(program_of(command.iter().map(String::as_str))), false),
+        };
+        let has_variable_or_secret_path =
+            command.iter().any(|word| word.contains('$') || word.contains("/run/secrets"));
+        Self { programs, has_redirection, has_variable_or_secret_path }
+    }
+
+    fn has_any(&self, wanted: &[&str]) -> bool {
+        self.programs.iter().any(|program| wanted.contains(program))
+    }
+
+    /// Whether it does nothing with the values but to copy them for somebody else.
+    fn only_copies(&self, output: Output) -> bool {
+        let is_tool = |program: &&str| PRINTERS.iter().chain(&COPIERS).chain(&BYSTANDERS).any(|tool| tool == program);
+        let refers_to_value = self.has_variable_or_secret_path || self.has_any(&["env", "envsubst", "printenv"]);
+        let is_output_kept = output == Output::Captured || self.has_redirection;
+        let is_kept = self.has_any(&COPIERS) || (self.has_any(&PRINTERS) && is_output_kept);
+        self.programs.iter().all(is_tool) && refers_to_value && is_kept
+    }
 }
 
 /// The programs of a script's lists and pipelines.
@@ -68,13 +91,13 @@ fn programs_in(script: &str) -> Vec<&str> {
     commands.filter_map(|command| program_of(command.split([' ', '\t', '<', '>']))).collect()
 }
 
-/// The program that a command starts, also through `env` or `exec`.
+/// The program that a command starts, also through `env`, `exec`, `nohup` or `sudo`.
 fn program_of<'a>(words: impl Iterator<Item = &'a str>) -> Option<&'a str> {
     let names = words.filter(|word| !word.is_empty() && !word.starts_with('-') && !word.contains('=')).map(file_name);
     let mut program = None;
     for name in names {
         program = Some(name);
-        if !["env", "exec"].contains(&name) {
+        if !["env", "exec", "nohup", "sudo"].contains(&name) {
             break;
         }
     }
@@ -113,6 +136,14 @@ mod tests {
             assert!(passes_on(script, Output::Device), "{script}");
         }
         assert!(passes_values_on(&["/bin/cat", "/run/secrets/db"].map(str::to_owned), Output::Captured));
+    }
+
+    #[test]
+    fn a_launcher_passes_the_values_on() {
+        for script in ["tmux new -d -e K=$K app", "cd app && sudo pm2 restart all --update-env", "echo app | at now"] {
+            assert!(passes_on(script, Output::Device), "{script}");
+        }
+        assert!(!passes_on("./report at noon", Output::Device));
     }
 
     #[test]

@@ -133,7 +133,7 @@ fn add_service_revocation(
             plan.add_check(CheckLevel::Warn, text);
         }
     } else if requested_version.is_none() && restarts_by_itself(&service.spec) && !has_warned_of_restarts(plan) {
-        plan.add_check(CheckLevel::Warn, format!("tasks restart without the secret, and {WITHOUT_FILE}"));
+        plan.add_check(CheckLevel::Warn, format!("a task that restarts later has no file, and {WITHOUT_FILE}"));
     }
 
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
