@@ -9,6 +9,8 @@ const PRINTERS: [&str; 16] = [
     "awk", "base64", "cat", "cut", "echo", "env", "envsubst", "grep", "head", "jq", "printenv", "printf", "sed",
     "tail", "tr", "yq",
 ];
+/// The printers that can read a variable by themselves.
+const VARIABLE_READERS: [&str; 6] = ["awk", "env", "envsubst", "jq", "printenv", "yq"];
 /// Programs that copy their input into a file.
 const COPIERS: [&str; 3] = ["cp", "install", "tee"];
 /// Programs that have a server start another program, which is therefore not among our descendants.
@@ -78,7 +80,7 @@ impl<'a> Invocation<'a> {
     /// Whether it does nothing with the values but to copy them for somebody else.
     fn only_copies(&self, output: Output) -> bool {
         let is_tool = |program: &&str| PRINTERS.iter().chain(&COPIERS).chain(&BYSTANDERS).any(|tool| tool == program);
-        let refers_to_value = self.has_variable_or_secret_path || self.has_any(&["env", "envsubst", "printenv"]);
+        let refers_to_value = self.has_variable_or_secret_path || self.has_any(&VARIABLE_READERS);
         let is_output_kept = output == Output::Captured || self.has_redirection;
         let is_kept = self.has_any(&COPIERS) || (self.has_any(&PRINTERS) && is_output_kept);
         self.programs.iter().all(is_tool) && refers_to_value && is_kept
@@ -87,7 +89,10 @@ impl<'a> Invocation<'a> {
 
 /// The programs of a script's lists and pipelines.
 fn programs_in(script: &str) -> Vec<&str> {
-    let commands = script.split([';', '|', '\n']).flat_map(|part| part.split("&&"));
+    // The lines after the one that starts a here-document are its text.
+    let text_start = script.find("<<").and_then(|start| Some(start + script[start..].find('\n')?));
+    let commands =
+        script[..text_start.unwrap_or(script.len())].split([';', '|', '\n']).flat_map(|part| part.split("&&"));
     commands.filter_map(|command| program_of(command.split([' ', '\t', '<', '>']))).collect()
 }
 
@@ -132,7 +137,12 @@ mod tests {
         {
             assert!(passes_on(script, Output::Captured) && !passes_on(script, Output::Device), "{script}");
         }
-        for script in ["cp $DIR/db /etc/app && chmod 400 /etc/app/db", "envsubst <app.in >app.conf"] {
+        for script in [
+            "cp $DIR/db /etc/app && chmod 400 /etc/app/db",
+            "envsubst <app.in >app.conf",
+            "cat >app.conf <<EOF\nurl $DB\nEOF",
+            "jq -n env.DB >app.json",
+        ] {
             assert!(passes_on(script, Output::Device), "{script}");
         }
         assert!(passes_values_on(&["/bin/cat", "/run/secrets/db"].map(str::to_owned), Output::Captured));
