@@ -48,7 +48,7 @@ fn a_revocation_has_the_same_warnings_in_its_plan_and_in_its_result() {
     let planned = demo.line("secret revoke one --plan").ok();
     let revoked = demo.line("secret revoke one --yes");
     let (foreseen, warnings) = (after("warning: ", &planned), after("warning: ", &revoked.err));
-    assert_eq!((revoked.code, foreseen.len(), warnings.len()), (0, 2, 2), "{planned}{}", revoked.err);
+    assert_eq!((revoked.code, foreseen.len(), warnings.len()), (0, 3, 2), "{planned}{}", revoked.err);
 
     let mut terminal = console(&demo);
     terminal.keys(":secret revoke two\r");

@@ -650,7 +650,7 @@ fn a_task_that_only_rereads_its_key_is_named() {
     let service = "service create --name web --update-monitor 1s --secret key -- /usr/bin/python3 -c";
     demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
     demo.line("secret update --retire-after 1h key").ok();
-    rotate(&demo, "bravo").refused(0, &["web has reread the file, and was not restarted"]);
+    rotate(&demo, "bravo").refused(0, &["warning: web reread the file without a restart"]);
 }
 
 #[test]

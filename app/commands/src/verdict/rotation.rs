@@ -196,29 +196,35 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     verdict
 }
 
-/// With `on-change=auto`, only the rotation shows which programs reread the file instead of being restarted.
+/// With `on-change=auto`, only the rotation shows which tasks reread the file instead of being restarted. That is a
+/// risk if the old value will stop working, or if the process that has it is not the one that has reread the file.
 fn warn_of_tasks_that_only_reread(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::Rotation) {
-    let v1::Rotation { secret_id, from, to, .. } = rotation;
+    /// How long a worker may need to prove that an erased value is unused.
+    const PROOF_MS: i64 = 2_000;
+    let v1::Rotation { secret_id, from, to, finished_at_ms, .. } = rotation;
     let mut withdrawals = view.secrets.get(secret_id).into_iter().flat_map(credentials::pending_withdrawals);
-    if !withdrawals.any(|credential| credential.version == *from) {
-        return;
-    }
-    let readers_of = |version: u32| -> BTreeSet<(&str, &str)> {
-        let files = view.file_records_of_secret(secret_id).filter(|file| file.version == version);
-        let read = files.filter(|file| file.reading() == v1::Reading::Read);
-        read.map(|file| (wardroom_api::service_of(&file.task_name), file.task_id.as_str())).collect()
+    let is_withdrawn = withdrawals.any(|credential| credential.version == *from);
+    let read_files = |version: u32| {
+        let files = view.file_records_of_secret(secret_id);
+        files.filter(move |file| file.version == version && file.reading() == v1::Reading::Read)
     };
-    let services: BTreeSet<&str> = (&readers_of(*from) & &readers_of(*to)).iter().map(|(name, _)| *name).collect();
-    for spec in services.into_iter().filter_map(|name| view.service_named(name)?.spec.as_ref()) {
-        let is_automatic = |grant: &v1::Grant| grant.secret_id == *secret_id && grant.on_change() == v1::OnChange::Auto;
-        if spec.executor() != v1::Executor::Files && spec.grants.iter().any(is_automatic) {
-            let text = format!(
-                "{} has reread the file, and was not restarted; if a part of it keeps v{from}, restart it before that \
-                 is withdrawn, and grant the secret with on-change=restart",
-                spec.name
-            );
-            verdict.note(NoteLevel::Warning, text);
-        }
+    let new_readers: BTreeSet<&str> = read_files(*to).map(|file| file.task_id.as_str()).collect();
+    let services: BTreeSet<&str> = read_files(*from)
+        .filter(|file| new_readers.contains(file.task_id.as_str()))
+        .filter(|file| is_withdrawn || (file.memory.is_some() && finished_at_ms - file.since_ms >= PROOF_MS))
+        .map(|file| wardroom_api::service_of(&file.task_name))
+        .collect();
+    let is_automatic = |grant: &v1::Grant| grant.secret_id == *secret_id && grant.on_change() == v1::OnChange::Auto;
+    let specs = services.into_iter().filter_map(|name| view.service_named(name)?.spec.as_ref());
+    let specs = specs.filter(|spec| spec.executor() != v1::Executor::Files && spec.grants.iter().any(is_automatic));
+    let names = Vec::from_iter(specs.map(|spec| spec.name.clone()));
+    if !names.is_empty() {
+        let text = format!(
+            "{} reread the file without a restart; if a process or thread there keeps v{from}, restart it, and grant \
+             the secret with on-change=restart",
+            copies::abbreviated_list(&names)
+        );
+        verdict.note(if is_withdrawn { NoteLevel::Warning } else { NoteLevel::Note }, text);
     }
 }
 
