@@ -182,6 +182,19 @@ fn a_restart_without_a_revoked_file_is_announced_once() {
     assert!(!demo.line("service update --force db").err.contains(RISK));
 }
 
+#[test]
+fn an_import_checks_a_new_value_as_a_rotation_does() {
+    let demo = Demo::empty(&binary());
+    let import = |password: &str| {
+        demo.feed(&["env", "import", "e", "-", "-y"], format!("URL='postgres://app:{password}@db/shop'").as_bytes())
+    };
+    import("Zq8vT2mBx4Kd77Lm").ok();
+    for password in ["", "password", "${PW}", "***", "undefined", "[YOUR-PASSWORD]"] {
+        import(password).refused(7, &["an empty field or a placeholder", "wardroom.allow-placeholder=v1 e.URL"]);
+    }
+    import("weaker").refused(0, &["warning: secret e.URL: the new value seems to lack a key"]);
+}
+
 fn demo_refused(dir: &std::path::Path, code: i32, texts: &[&str]) {
     let output =
         Command::new(binary()).args(["demo", "--headless", "--dir"]).arg(dir).stdin(Stdio::null()).output().unwrap();

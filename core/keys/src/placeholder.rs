@@ -154,30 +154,31 @@ impl Placeholder {
     /// ordinary setting, so only ask this if the current value has a password or key.
     pub fn filler_refusal(new: &[u8], current: &[u8], secret: ReplacedSecret<'_>) -> Option<String> {
         let problem = "looks like null, changeme, a variable, an error or a masked key, and would replace a real key";
-        secret.refusal(problem).filter(|_| is_filler(new) && !is_filler(current))
+        secret.refusal(problem).filter(|_| Self::is_filler(new) && !Self::is_filler(current))
     }
-}
 
-fn is_filler(value: &[u8]) -> bool {
-    const WORDS: &str = "null undefined none nil false example changeme replaceme todo novalue redacted sensitive \
+    /// Whether the text is what an example file or a failed script has in place of a key.
+    pub fn is_filler(value: &[u8]) -> bool {
+        const WORDS: &str = "null undefined none nil false example changeme replaceme todo novalue redacted sensitive \
                          sensitivevalue masked notfound password secret \
                          objectobject concealedby1password system.security.securestring";
-    const RESPONSES: [&str; 5] = ["{error:", "{errors:", "{message:", "html", "!doctypehtml"];
-    let letters = || value.iter().filter(|byte| !b"\"'<>[]()*-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
-    let is_document = value.trim_ascii_start().starts_with(b"{") || value.trim_ascii_start().starts_with(b"<");
-    let is_one_word = !value.trim_ascii().iter().any(u8::is_ascii_whitespace);
-    let has = |text: &&str| value.windows(text.len()).any(|part| part == text.as_bytes());
-    let is_name = |name: &[u8]| name.iter().all(|byte| byte.is_ascii_uppercase() || b"_{}".contains(byte));
-    let is_expression = value.starts_with(b"${{") || value.starts_with(b"{{");
-    let is_variable = is_expression || value.trim_ascii().strip_prefix(b"$").is_some_and(is_name);
-    let is_instruction = letters().take(4).eq(*b"your") || (value.starts_with(b"<") && value.ends_with(b">"));
-    WORDS.split(' ').any(|word| letters().eq(word.bytes()))
-        || (is_document && RESPONSES.iter().any(|start| letters().take(start.len()).eq(start.bytes())))
-        || is_variable
-        || (letters().all(|byte| byte.is_ascii_lowercase()) && is_instruction)
-        || letters().all(|byte| "{}•x".as_bytes().contains(&byte))
-        || value.split(|&byte| byte == b'\n').any(|line| line.starts_with(b"<<<<<<< "))
-        || (is_one_word && (value.ends_with(b"...") || ["****", "••••"].iter().any(has)))
+        const RESPONSES: [&str; 5] = ["{error:", "{errors:", "{message:", "html", "!doctypehtml"];
+        let letters = || value.iter().filter(|byte| !b"\"'<>[]()*-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
+        let is_document = value.trim_ascii_start().starts_with(b"{") || value.trim_ascii_start().starts_with(b"<");
+        let is_one_word = !value.trim_ascii().iter().any(u8::is_ascii_whitespace);
+        let has = |text: &&str| value.windows(text.len()).any(|part| part == text.as_bytes());
+        let is_name = |name: &[u8]| name.iter().all(|byte| byte.is_ascii_uppercase() || b"_{}".contains(byte));
+        let is_expression = value.starts_with(b"${{") || value.starts_with(b"{{");
+        let is_variable = is_expression || value.trim_ascii().strip_prefix(b"$").is_some_and(is_name);
+        let is_instruction = letters().take(4).eq(*b"your") || (value.starts_with(b"<") && value.ends_with(b">"));
+        WORDS.split(' ').any(|word| letters().eq(word.bytes()))
+            || (is_document && RESPONSES.iter().any(|start| letters().take(start.len()).eq(start.bytes())))
+            || is_variable
+            || (letters().all(|byte| byte.is_ascii_lowercase()) && is_instruction)
+            || letters().all(|byte| "{}•x".as_bytes().contains(&byte))
+            || value.split(|&byte| byte == b'\n').any(|line| line.starts_with(b"<<<<<<< "))
+            || (is_one_word && (value.ends_with(b"...") || ["****", "••••"].iter().any(has)))
+    }
 }
 
 /// Returns whether `value` starts with `marker`, and has at least one more byte that could continue a placeholder.

@@ -1,6 +1,7 @@
 //! Checks, encrypts and decrypts the values of secrets, whether they come from an operator, a hook or a source.
 
 use wardroom_api::ValueCheck;
+use wardroom_api::scan::named_passwords;
 use wardroom_ca::{CertificateProblem, ForeignCertificate};
 use wardroom_keys::{Placeholder, ReplacedSecret, SecretBytes, ValueContext};
 use wardroom_state::command::{Command, NewVersion};
@@ -144,6 +145,12 @@ pub(crate) fn replacement_refusal(
         );
     }
 
+    // A server may take an empty password for none at all.
+    let loses_password = has_emptied_field(current, new) || (has_filler_password(new) && !has_filler_password(current));
+    if loses_password && !is_rollback {
+        return replaced(secret).refusal("has an empty field or a placeholder where the current one has a password");
+    }
+
     // A value that differs only in its line ending is recognized as the same credential.
     if !keys.are_all_in(new) || trim_value(current).equals(trim_value(new).expose()) {
         return None;
@@ -186,8 +193,6 @@ pub(crate) fn unattended_refusal(
     }
     if loses_key(current, new) && is_only_words(new) {
         problem = Some("looks like an error message, and would replace a real key".to_owned());
-    } else if has_emptied_field(current, new) {
-        problem = Some("has an empty field where the current value has a password or key".to_owned());
     }
     replaced(secret).refusal(&problem?)
 }
@@ -234,6 +239,10 @@ fn is_damaged(current: &SecretBytes, new: &SecretBytes) -> bool {
             || words.filter(|word| !word.is_empty() && word.iter().all(u8::is_ascii_alphabetic)).count() >= 2
     };
     has_emptied_field(current, new) || (is_message(new) && !is_message(current) && ValueKeys::of(current).has_token())
+}
+
+fn has_filler_password(value: &SecretBytes) -> bool {
+    named_passwords(trim_value(value).expose()).iter().any(|password| Placeholder::is_filler(password))
 }
 
 fn has_emptied_field(current: &SecretBytes, new: &SecretBytes) -> bool {

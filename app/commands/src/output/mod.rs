@@ -28,7 +28,7 @@ mod table;
 
 pub use frontend::{Ask, Frontend, Note, NoteLevel, ReviewedCluster};
 pub use outcome::{Change, Created, CreatedKind, KeyTarget, Outcome};
-pub use plan::{Basis, Listing, Plan, check_runnable};
+pub use plan::{Basis, Listing, Plan, check_runnable, warn_about_value};
 pub use plan_refusal::PlanRefusal;
 pub use plan_text::Overview;
 pub use recorder::{Recorder, Stage, Transcript};

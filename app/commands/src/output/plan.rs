@@ -3,12 +3,13 @@
 use std::collections::BTreeSet;
 
 use serde_json::Value;
+use wardroom_api::ValueCheck;
 use wardroom_api::v1::{self, CheckLevel, Kind, PlanAction, PlanCheck, PlanStep};
 use wardroom_report::{Exit, Report, sanitize};
 use wardroom_view::exposure::remains::Remainder;
 use wardroom_view::plan_text::{GrantEdit, PlannedRevocation, PlannedRotation};
 
-use super::Table;
+use super::{Output, Table};
 use crate::files_read::FilesRead;
 
 /// What a command is about to change, for the user to review.
@@ -202,6 +203,15 @@ pub fn check_runnable(plan: &v1::Plan) -> Result<(), Report> {
     let reasons: Vec<&str> = refusals.map(|check| check.text.as_str()).collect();
     let reason = if reasons.is_empty() { "the plan cannot run now".to_owned() } else { reasons.join("; ") };
     Err(Report::new(Exit::Conflict, sanitize(&reason)).hint("fix the cause, then check the plan again"))
+}
+
+/// Prints what is suspicious about the new value in the plan of a rotation, for commands that rotate several secrets.
+pub fn warn_about_value(subject: &str, plan: &v1::Plan, output: &Output) {
+    for check in
+        plan.checks.iter().filter(|check| matches!(ValueCheck::parse(&check.text), Some(ValueCheck::Problem(_))))
+    {
+        output.warn(&sanitize(&format!("{subject}: {}", check.text)));
+    }
 }
 
 #[cfg(test)]

@@ -64,7 +64,7 @@ refusals! {
         ReferenceMissing { noun: Noun },
         #[error("{noun} {reference} is ambiguous ({matches} matches found)")]
         Ambiguous { noun: Noun, reference: String, matches: usize },
-        #[error("a schedule, a database or a CA renews the value at its maximum age; set one with --max-age")]
+        #[error("a schedule, a hook, a database or a CA renews the value at its maximum age; set one with --max-age")]
         ScheduleWithoutAge,
         #[error("{} not found: {}", plural(.names.len(), "secret"), .names.join(", "))]
         SecretsNotFound { names: Vec<String> },

@@ -22,8 +22,8 @@ use crate::nouns::stack::compare::check_recreated_secrets;
 use crate::nouns::stack::record_deployed_version;
 use crate::output::Ask;
 use crate::output::Plan;
-use crate::output::check_runnable;
 use crate::output::{Output, Table};
+use crate::output::{check_runnable, warn_about_value};
 use crate::secret_value::{VALUE_SIZE_LIMIT, placeholder_note};
 use crate::session::Session;
 
@@ -434,7 +434,9 @@ async fn choose_step(
     if let Some(replaced) = reason_to_skip_deployment(secret, &plan) {
         return Ok((ImportStep::KeepNewer(replaced), Vec::new()));
     }
-    check_runnable(&plan).map_err(|report| report.with_context(format!("secret {}", secret.name)))?;
+    let subject = format!("secret {}", secret.name);
+    check_runnable(&plan).map_err(|report| report.with_context(&subject))?;
+    warn_about_value(&subject, &plan, &session.output);
 
     let step = match restored_version(secret, &plan) {
         Some(number) if secret.version(number).is_some_and(|version| !version.has_value()) => {

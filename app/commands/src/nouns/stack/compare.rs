@@ -12,7 +12,7 @@ use wardroom_report::{Exit, Report};
 use wardroom_spec::compose::{NAMESPACE_LABEL, Stack};
 use wardroom_spec::config_name::CONFIG_PREFIX;
 
-use crate::output::check_runnable;
+use crate::output::{check_runnable, warn_about_value};
 use crate::session::Session;
 use crate::time;
 
@@ -81,6 +81,7 @@ pub async fn compare(
         }
         None => {
             check_runnable(plan).map_err(|report| report.with_context(&subject))?;
+            warn_about_value(&subject, plan, &session.output);
             if let Some(version) = restored_version(secret, plan) {
                 note_restored_value(secret, version, session);
             }

@@ -123,7 +123,7 @@ fn a_schedule_needs_a_maximum_age_and_its_changes_are_recorded() {
     let generate = || Some(Some(Schedule::Generate(32)));
     expect(
         &script.play(retention(None, generate())),
-        "Invalid: a schedule, a database or a CA renews the value at its maximum age; set one with --max-age",
+        "Invalid: a schedule, a hook, a database or a CA renews the value at its maximum age; set one with --max-age",
     );
     script.play(with_age(86_400_000));
     expect(
