@@ -199,7 +199,7 @@ fn draw_tasks(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Serv
 fn summary(model: &Model, service: &Service) -> Text {
     let status = service_status::of_service(&model.cluster, service, model.now_ms);
     let age = time::age(model.now_ms, service.created_at_ms);
-    status_text(&status) + dim(format!("   created {age} ago"))
+    status_text(model, service, &status) + dim(format!("   created {age} ago"))
 }
 
 /// If the service does not run as it should, draws the reason and what to do. Returns the area below.

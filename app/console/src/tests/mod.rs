@@ -3,6 +3,7 @@
 mod bytes;
 mod changes;
 mod charts;
+mod claims;
 mod confirming;
 mod fixture;
 mod fixture_work;

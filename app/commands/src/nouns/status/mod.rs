@@ -144,7 +144,7 @@ fn summary_page(status: &v1::StatusResponse, view: &ClusterView, findings: &[(&s
     let Counts { ready_workers, workers, running_tasks, files } = counts(view);
     lines.push(("Workers:", format!("{ready_workers} of {workers} ready")));
     lines.push(("Secrets:", secrets_text(view)));
-    lines.push(("Services:", format!("{}, {} running", view.services.len(), enum_names::count(running_tasks, "task"))));
+    lines.push(("Services:", services_text(view, running_tasks)));
     lines.push(("Files:", files_text(view, files)));
 
     let running = view.rotations.values().filter(|rotation| rotations::is_running(rotation));
@@ -178,6 +178,13 @@ fn secrets_text(view: &ClusterView) -> String {
     let versions = view.secrets.values().flat_map(|secret| &secret.versions);
     let revoked = versions.filter(|version| version.state() == VersionState::Revoked).count();
     if revoked == 0 { text } else { format!("{text}, {} not yet erased", enum_names::count(revoked, "version")) }
+}
+
+fn services_text(view: &ClusterView, running_tasks: usize) -> String {
+    let text = format!("{}, {} running", view.services.len(), enum_names::count(running_tasks, "task"));
+    let running = view.tasks.values().filter(|task| members::is_task_running(view, task));
+    let unreachable = running.filter(|task| !wardroom_view::evidence::is_responding(view, &task.node_id)).count();
+    if unreachable == 0 { text } else { format!("{text}, {unreachable} of them on unreachable nodes") }
 }
 
 /// Describes the secret files in the workers' memory, of which there are `files` in total.

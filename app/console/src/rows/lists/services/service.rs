@@ -123,7 +123,11 @@ pub fn files_heading<'a>(mut grants: impl Iterator<Item = (&'a Service, &'a Gran
     }
 }
 
-pub fn status_text(status: &ServiceStatus) -> Text {
+pub fn status_text(model: &Model, service: &Service, status: &ServiceStatus) -> Text {
+    // The status rests on the workers' last reports until the leader marks them as down.
+    if status.failure().is_none() && members::cut_off_tasks(&model.cluster, &service.id).next().is_some() {
+        return Status::new(symbol::UNKNOWN, Tone::Warning, "unknown").text();
+    }
     let (symbol, tone) = match status {
         ServiceStatus::Settled => (symbol::GOOD, Tone::Good),
         ServiceStatus::Delivered | ServiceStatus::Stopped | ServiceStatus::Done => (symbol::GOOD, Tone::Dim),
@@ -304,7 +308,8 @@ impl Replicas {
             // A global service has no number of replicas. It has one task on each eligible node.
             _ => active_tasks.clone().count(),
         };
-        let running = active_tasks.filter(|task| members::is_task_running(&model.cluster, task)).count();
+        let known_tasks = active_tasks.filter(|task| !tasks::is_state_unknown(model, task));
+        let running = known_tasks.filter(|task| members::is_task_running(&model.cluster, task)).count();
         Self { running, desired }
     }
 
@@ -335,7 +340,9 @@ fn task_symbols(model: &Model, tasks: &[&Task], replicas: &Replicas) -> Text {
 fn task_symbol(model: &Model, task: &Task) -> Text {
     let is_running = members::is_task_running(&model.cluster, task);
     let is_unhealthy = is_running && !format::is_health_ok(&task.health);
-    if tasks::is_state_unknown(model, task) || is_unhealthy {
+    if tasks::is_state_unknown(model, task) {
+        warning(symbol::UNKNOWN)
+    } else if is_unhealthy {
         warning(symbol::WARNING)
     } else if is_running {
         good(symbol::GOOD)
@@ -361,7 +368,7 @@ fn service_cells(model: &Model, all_tasks: &TasksByService<'_>, service: &Servic
     Some(cells![
         plain(format::strip_stack_prefix(hidden_prefix, &spec.name)),
         (replicas.text(model) + " ".into() + task_symbols(model, tasks, &replicas)).by_number(replicas.running),
-        service_state(model, &service.id, &status),
+        service_state(model, service, &status),
         if secret_names.is_empty() { dim("-") } else { plain(secret_names.join(", ")) },
         if let Some(stack) = stack { plain(stack) } else { dim("-") },
         dim(format!("{} {}", spec.executor().label(), image_name(service).unwrap_or_default()).trim_end()),
@@ -371,14 +378,14 @@ fn service_cells(model: &Model, all_tasks: &TasksByService<'_>, service: &Servic
 
 /// Builds the `STATE` cell of a service. While one of its secrets is being rotated, the cell shows the rotation's
 /// progress instead of the status, unless the service has failed.
-fn service_state(model: &Model, service_id: &str, status: &ServiceStatus) -> Text {
+fn service_state(model: &Model, service: &Service, status: &ServiceStatus) -> Text {
     if status.failure().is_none()
-        && let Some(progress) = rotation_progress(model, service_id)
+        && let Some(progress) = rotation_progress(model, &service.id)
     {
         let bar = bar(progress.verified.into(), progress.tasks.max(1).into(), ROTATION_BAR_WIDTH, Tone::Accent);
         return Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating ").text() + bar;
     }
-    status_text(status)
+    status_text(model, service, status)
 }
 
 /// Returns the name of the service's container image, if it has one.
@@ -420,14 +427,16 @@ fn stack_cells(model: &Model, all_tasks: &TasksByService<'_>, name: &str) -> Opt
 }
 
 /// Returns the status to show for a whole stack, which is the most important status among its services: failed, then
-/// waiting, then running normally, then any other.
+/// unknown, then waiting, then running normally, then any other.
 fn stack_state(model: &Model, all_tasks: &TasksByService<'_>, services: &[&Service]) -> Text {
-    let statuses = services.iter().map(|service| status_of(model, all_tasks, service));
-    let most_important = statuses.max_by_key(|status| {
-        (status.failure().is_some(), matches!(status, ServiceStatus::Waiting(_)), *status == ServiceStatus::Settled)
+    let statuses = services.iter().map(|service| (service, status_of(model, all_tasks, service)));
+    let most_important = statuses.max_by_key(|(service, status)| {
+        let is_unknown = members::cut_off_tasks(&model.cluster, &service.id).next().is_some();
+        let is_waiting = matches!(status, ServiceStatus::Waiting(_));
+        (status.failure().is_some(), is_unknown, is_waiting, *status == ServiceStatus::Settled)
     });
     match most_important {
-        Some(status) => status_text(&status),
+        Some((service, status)) => status_text(model, service, &status),
         None => dim("no service"),
     }
 }

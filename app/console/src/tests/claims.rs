@@ -1,0 +1,30 @@
+//! Tests that the console claims no more than the cluster knows.
+
+use wardroom_api::NodeMessage;
+use wardroom_api::v1::{self, NodeState};
+
+use super::fixture::cluster;
+use super::play::{Play, play};
+
+/// Shows a cluster in which every node that runs tasks has this state, and so has not reported to the leader.
+fn with_silent_workers(state: NodeState, change_task: impl Fn(&mut v1::Task)) -> Play {
+    let mut view = cluster();
+    for node in view.nodes.values_mut().filter(|node| node.runs_tasks || node.role() == v1::Role::Worker) {
+        node.set_state(state);
+        node.message = NodeMessage::NotReported.to_string();
+    }
+    for mut task in view.tasks.values().cloned().collect::<Vec<_>>() {
+        change_task(&mut task);
+        view.tasks.insert(task.id.clone(), task);
+    }
+    let mut play = play("");
+    play.show(view);
+    play
+}
+
+#[test]
+fn a_service_on_silent_workers_is_unknown() {
+    let mut play = with_silent_workers(NodeState::Unknown, |_| {});
+    play.keys("5").shows("0 of 3 ???");
+    play.hides("running");
+}
