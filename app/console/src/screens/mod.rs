@@ -87,6 +87,8 @@ fn draw_console(canvas: &mut Canvas<'_>, model: &Model) {
     // Stale data is drawn without colours. The header says how old it is.
     let shows_stale_data = model.stale_since_ms().is_some() && model.overlay.is_none() && model.operation.is_none();
     canvas.set_faded(shows_stale_data);
+    // The outcome of an audit record stays true, however old the data is.
+    canvas.doubts_faded_states = model.stale_since_ms().is_some() && !matches!(model.screen(), ScreenId::Audit(_));
     draw_body(canvas, body, model);
     canvas.set_faded(false);
 

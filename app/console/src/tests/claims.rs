@@ -28,3 +28,14 @@ fn a_service_on_silent_workers_is_unknown() {
     play.keys("5").shows("0 of 3 ???");
     play.hides("running");
 }
+
+#[test]
+fn nothing_is_confirmed_without_a_leader() {
+    for screen in ["5", "8"] {
+        let mut play = play(screen);
+        play.shows("* running");
+        play.model.leadership.gone_since_ms = Some(play.now_ms);
+        play.shows("? running");
+        play.hides("* running");
+    }
+}

@@ -47,7 +47,7 @@ fn without_a_leader_the_screen_keeps_the_facts_with_their_index_and_age() {
     play.shows("x no leader, 2/3 managers");
     play.shows("#18842, ");
     play.shows("no leader for 3 s: nothing can be changed until a manager is elected");
-    assert_eq!(body(&mut play), before, "nothing is blanked");
+    assert_eq!(body(&mut play), before.replace('*', "?"), "nothing is blanked");
     let next = play.model.next_change_ms(play.now_ms).unwrap();
     assert!(next - play.now_ms <= 1000, "seconds are counted while nobody leads");
     play.now_ms += 120_000;
@@ -58,7 +58,7 @@ fn without_a_leader_the_screen_keeps_the_facts_with_their_index_and_age() {
     assert!(next - play.now_ms > 1000, "and minutes later on");
     elect(&mut play, "id-mgr-1", 42, 412);
     play.shows("mgr-1 replaced mgr-2 as the leader, after 412ms without a leader");
-    assert_eq!(body(&mut play), aged, "nothing has flickered");
+    assert_eq!(body(&mut play).replace('*', "?"), aged, "nothing has moved");
 }
 
 #[test]

@@ -24,6 +24,8 @@ pub struct Canvas<'a, G> {
     /// Whether the data on the screen is out of date. If so, text is dimmed instead of having its usual colour, such as
     /// green for a healthy state.
     is_faded: bool,
+    /// Whether dimmed text also shows the symbol for "unknown" in place of the one for "confirmed".
+    pub doubts_faded_states: bool,
     /// The features that the connected cluster supports. Tables leave out columns that depend on a missing feature.
     pub capabilities: Capabilities,
     pub geometry: G,
@@ -34,8 +36,8 @@ impl<'a, G> Canvas<'a, G> {
     where
         G: Default,
     {
-        let capabilities = Capabilities::WARDROOM;
-        Self { buffer, theme, cursor: None, is_faded: false, capabilities, geometry: G::default() }
+        let (capabilities, geometry) = (Capabilities::WARDROOM, G::default());
+        Self { buffer, theme, cursor: None, is_faded: false, doubts_faded_states: false, capabilities, geometry }
     }
 
     /// Sets whether the following drawing is dimmed, to show that its data is out of date.
@@ -75,7 +77,10 @@ impl<'a, G> Canvas<'a, G> {
             if space == 0 {
                 break;
             }
-            let part = part.cut(space);
+            let mut part = part.cut(space);
+            if tone == Tone::Good && self.is_faded && self.doubts_faded_states {
+                part = SafeText::new(&part.as_str().replace(symbol::GOOD, symbol::UNKNOWN));
+            }
             // Reset the style first, so that text that is written over a rule or a border does not inherit its colour.
             let reset_style = Style::new().fg(Color::Reset).remove_modifier(Modifier::DIM | Modifier::BOLD);
             let style = reset_style.patch(self.style(tone));
