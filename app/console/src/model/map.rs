@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
-use wardroom_api::v1::VersionState;
+use wardroom_api::audit::Outcome;
 use wardroom_view::secret_index::FileCounts;
 use wardroom_view::{Backend, Capabilities, grants, rotations};
 
@@ -95,7 +95,7 @@ impl Model {
         }
     }
 
-    /// Returns `None` if the user needs no first steps, or has taken them all.
+    /// Returns `None` if the user needs no first steps, or has taken the last one.
     pub fn first_steps(&self) -> Option<FirstSteps> {
         let view = &self.cluster;
         let is_new = self.has_started_empty == Some(true) && view.secret_count() <= FIRST_STEPS_SECRETS_MAX;
@@ -104,14 +104,17 @@ impl Model {
         if !is_new || !can_follow {
             return None;
         }
+        // The other steps need a value, so revoking ends them all. Only the audit log tells a revoked version from a
+        // replaced one once it is destroyed.
+        let mut changes = self.records().filter(|record| record.outcome == Outcome::Ok.as_str());
+        if changes.any(|record| matches!(record.action.as_str(), "secret.revoke" | "secret.shred")) {
+            return None;
+        }
         let mut versions = view.secrets.values().flat_map(|secret| &secret.versions);
         let is_rotated =
-            versions.clone().any(|version| version.number > 1) && !view.rotations.values().any(rotations::is_running);
-        let is_revoked = versions.any(|version| version.state() == VersionState::Revoked);
-        // Revoking a secret removes its grants.
-        let is_granted = view.services.values().any(|service| is_revoked || !grants::of_service(service).is_empty());
-        let are_done = [view.secret_count() > 0, is_granted, is_rotated, is_revoked];
-        are_done.contains(&false).then_some(FirstSteps { are_done })
+            versions.any(|version| version.number > 1) && !view.rotations.values().any(rotations::is_running);
+        let is_granted = view.services.values().any(|service| !grants::of_service(service).is_empty());
+        Some(FirstSteps { are_done: [view.secret_count() > 0, is_granted, is_rotated, false] })
     }
 
     /// Whether the console may quit to start a demo or a lesson. Quitting stops the user's own cluster, so that must

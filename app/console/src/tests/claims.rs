@@ -39,3 +39,15 @@ fn nothing_is_confirmed_without_a_leader() {
         play.hides("* running");
     }
 }
+
+#[test]
+fn a_revocation_ends_the_first_steps() {
+    let mut view = wardroom_api::ClusterView::default();
+    let mut play = super::play::empty((80, 24));
+    play.show(view.clone());
+    assert!(play.model.first_steps().is_some());
+    let (action, outcome) = ("secret.revoke".into(), "ok".into());
+    view.audit.insert(1, v1::AuditRecord { sequence: 1, action, outcome, ..Default::default() });
+    play.show(view);
+    assert!(play.model.first_steps().is_none());
+}
