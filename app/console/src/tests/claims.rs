@@ -51,3 +51,10 @@ fn a_revocation_ends_the_first_steps() {
     play.show(view);
     assert!(play.model.first_steps().is_none());
 }
+
+#[test]
+fn an_orphaned_task_is_not_called_stopped() {
+    let mut play = with_silent_workers(NodeState::Down, |task| task.set_state(v1::TaskState::Orphaned));
+    play.keys("8").shows("? unknown");
+    play.hides("stopped task");
+}

@@ -97,13 +97,13 @@ pub fn table_by_stack<'a>(
     let view = &model.cluster;
     let stack_of = |id: &str| {
         // Stopped tasks are listed by time, behind their own summary row.
-        let task = view.tasks.get(id).filter(|task| format::is_active(task))?;
+        let task = view.tasks.get(id).filter(|task| !has_stopped(model, task))?;
         format::stack_name(view.services.get(&task.service_id)?)
     };
     let summary = move |stack: &str| {
         let services = view.services.values().filter(|service| format::stack_name(service) == Some(stack));
         let tasks = services.flat_map(|service| view.tasks_of_service(&service.id));
-        stack_summary(model, &tasks.filter(|task| format::is_active(task) && is_listed(task)).collect::<Vec<_>>())
+        stack_summary(model, &tasks.filter(|task| !has_stopped(model, task) && is_listed(task)).collect::<Vec<_>>())
     };
     let name_width = max_name_width(model);
     let by_stack = ByStack {
@@ -170,7 +170,7 @@ fn build_table<'a>(
 fn task_rows(model: &Model, is_listed: impl Fn(&Task) -> bool) -> Vec<Row<'_>> {
     let mut tasks: Vec<&Task> = model.cluster.tasks.values().filter(|task| is_listed(task)).collect();
     tasks.sort_by_cached_key(|task| {
-        let is_stopped = !format::is_active(task);
+        let is_stopped = has_stopped(model, task);
         let stopped_at_ms = if is_stopped { task.state_since_ms } else { 0 };
         let service_name = match task.name.rsplit_once('.') {
             Some((service_name, _slot)) => service_name,
@@ -183,11 +183,15 @@ fn task_rows(model: &Model, is_listed: impl Fn(&Task) -> bool) -> Vec<Row<'_>> {
 }
 
 fn task_row<'a>(model: &Model, task: &'a Task) -> Row<'a> {
-    let is_unknown = format::is_active(task) && is_state_unknown(model, task);
     Row::new(&task.id, &task.name)
         .with_sort_time(task.state_since_ms)
-        .with_problem_flag(format::task_problem(task).is_some() || is_unknown)
-        .foldable(!format::is_active(task))
+        .with_problem_flag(format::task_problem(task).is_some() || is_state_unknown(model, task))
+        .foldable(has_stopped(model, task))
+}
+
+/// A task that was replaced while its worker is unreachable does not count as stopped, because it may still run.
+fn has_stopped(model: &Model, task: &Task) -> bool {
+    !format::is_active(task) && !is_state_unknown(model, task)
 }
 
 /// Returns the period that time lines cover: the last hour, or the lifetime of the cluster if that is shorter.
@@ -205,7 +209,7 @@ pub fn max_name_width(model: &Model) -> usize {
 /// Draws the lifetime of a task as a time line. Marks show when each of its files was delivered, and when this task or
 /// another instance of the same replica failed.
 fn time_line(model: &Model, task: &Task, TimeLines { period, width }: &TimeLines) -> Text {
-    let stopped_at_ms = (!format::is_active(task)).then_some(task.state_since_ms);
+    let stopped_at_ms = has_stopped(model, task).then_some(task.state_since_ms);
     let mut track = Track::new(period.clone(), usize::from(*width));
     if stopped_at_ms.is_none_or(|at_ms| at_ms >= period.start) {
         track.span(task.created_at_ms, stopped_at_ms, task_status(model, task).tone);
@@ -280,7 +284,7 @@ pub fn file_dots(model: &Model, task: &Task) -> Text {
 fn files_cell(model: &Model, task: &Task) -> Cell {
     let view = &model.cluster;
     let verified_count = verified_file_count(model, task);
-    let text = if task.files.is_empty() || !format::is_active(task) {
+    let text = if task.files.is_empty() || has_stopped(model, task) {
         Text::default()
     } else if is_state_unknown(model, task) {
         dim("unknown")
