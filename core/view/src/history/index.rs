@@ -1,7 +1,8 @@
 //! Relates audit records to each other: which change caused a delivery, what each actor did last, and how many records
 //! each day has.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::mem::discriminant;
 
 use wardroom_api::audit::{Event, Receipt, ReceiptKind};
 use wardroom_api::service_of;
@@ -105,6 +106,7 @@ impl AuditIndex {
         // This map borrows its keys, so that each actor's name is copied only once, at the end.
         let mut last_by_actor: HashMap<&str, u64> = HashMap::new();
         let mut latest_changes = LatestChanges::new();
+        let mut counted_receipts = HashSet::new();
         let mut previous_record = None;
 
         for record in records {
@@ -119,12 +121,21 @@ impl AuditIndex {
                 && !receipt.has_failed
             {
                 if let Some(cause) = find_cause(&latest_changes, &receipt, record.at_ms) {
-                    index.effects.entry(cause).or_default().add(record.sequence, receipt.kind);
+                    // A receipt that repeats, or that undoes the change's delivery, comes from a later restart.
+                    let key = |kind| (cause, discriminant(&kind), receipt.secret, receipt.version, receipt.task);
+                    let is_undone =
+                        receipt.kind == ReceiptKind::Erasure && counted_receipts.contains(&key(ReceiptKind::Delivery));
+                    if !is_undone && counted_receipts.insert(key(receipt.kind)) {
+                        index.effects.entry(cause).or_default().add(record.sequence, receipt.kind);
+                    }
                 }
             } else if !is_routine(record) {
                 *index.records_per_day.entry(time::start_of_day(record.at_ms)).or_default() += 1;
                 if let Some(object) = changed_object(record) {
                     latest_changes.insert(object, record);
+                } else if matches!(record.event(), Some(Event::NodeState { to: "down", .. })) {
+                    // The node's tasks move, which no earlier change has caused.
+                    latest_changes.clear();
                 }
             }
         }
@@ -198,6 +209,19 @@ pub(crate) mod tests {
         let routine = |from, to| is_routine(&Event::NodeState { hostname: "w1", from, to, reason: "" }.into());
         assert!(routine("ready", "unknown") && routine("unknown", "ready"));
         assert!(!routine("ready", "down") && !routine("unknown", "down") && !routine("down", "ready"));
+    }
+
+    #[test]
+    fn restarts_and_outages_add_nothing_to_a_rotation() {
+        let records = records(&[
+            (0, change("secret.rotate", "db")),
+            (0, receipt(Delivery, "db", 2, "w1", "web.1")),
+            (1, receipt(Erasure, "db", 2, "w1", "web.1")),
+            (1, receipt(Delivery, "db", 2, "w1", "web.1")),
+            (2, Event::NodeState { hostname: "w1", from: "ready", to: "down", reason: "" }.into()),
+            (2, receipt(Delivery, "db", 2, "w2", "api.1")),
+        ]);
+        assert_eq!(AuditIndex::build(records.iter()).effects[&1].text(), "1 delivery");
     }
 
     #[test]
