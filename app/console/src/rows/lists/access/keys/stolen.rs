@@ -138,8 +138,8 @@ enum Noun {
     Omitted,
 }
 
-/// Says how many of the cluster's `total` secrets are exposed, such as `up to 3 secrets`.
-fn exposure_text(opens: Opens, total: usize, noun: Noun) -> Text {
+/// Says how many of the cluster's secrets are exposed, such as `up to 3 secrets`.
+fn exposure_text(opens: Opens, noun: Noun) -> Text {
     let text = match opens {
         Opens::Nothing | Opens::Exactly(0) | Opens::UpTo(0) => "nothing".to_owned(),
         Opens::Unknown => "unknown".to_owned(),
@@ -148,8 +148,9 @@ fn exposure_text(opens: Opens, total: usize, noun: Noun) -> Text {
         Opens::Backup(None | Some(0)) => "all saved".to_owned(),
         Opens::Exactly(count) | Opens::Backup(Some(count)) => format_secret_count(count, noun),
         Opens::UpTo(count) => format!("up to {}", format_secret_count(count, noun)),
-        Opens::Everything if total < 2 => "all".to_owned(),
-        Opens::Everything => format!("all {}", format_secret_count(total, noun)),
+        // There is no number, because the disk of a stopped manager also has the secrets that were revoked since.
+        Opens::Everything if noun == Noun::Shown => "all secrets".to_owned(),
+        Opens::Everything => "all".to_owned(),
     };
     let tone = exposure_tone(opens);
     let symbol = match tone {
@@ -184,7 +185,7 @@ fn table(model: &Model) -> Table<'_> {
     let (mut columns, cells) = Columns::<Theft>::new()
         .with(Column::new("STOLEN"), |theft| plain(&theft.name))
         .with(Column::new(if is_wide { "EXPOSES" } else { "SECRETS" }), move |theft| {
-            exposure_text(theft.opens, total, noun).by_number(sort_value(theft.opens, total))
+            exposure_text(theft.opens, noun).by_number(sort_value(theft.opens, total))
         })
         .with(Column::untitled().optional(1), move |theft| {
             exposure_bar(theft.opens, total).by_number(sort_value(theft.opens, total))
@@ -233,7 +234,7 @@ fn open(model: &Model, row: &Selection<'_>) -> Option<Destination> {
 fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
     let theft = find_theft(model, row.key)?;
     let properties = vec![
-        ("exposes", exposure_text(theft.opens, model.screen_cache.keys.secret_count, Noun::Shown)),
+        ("exposes", exposure_text(theft.opens, Noun::Shown)),
         ("why", plain(&theft.reason)),
         (if theft.fix.is_preventive { "to prevent it" } else { "afterwards" }, plain(theft.fix.steps)),
         ("first step", plain(theft.fix.command.as_deref().unwrap_or_default())),
