@@ -58,3 +58,10 @@ fn an_orphaned_task_is_not_called_stopped() {
     play.keys("8").shows("? unknown");
     play.hides("stopped task");
 }
+
+#[test]
+fn nothing_is_starting_without_a_worker() {
+    let mut play = with_silent_workers(NodeState::Down, |task| task.set_state(v1::TaskState::Orphaned));
+    play.keys("5").shows("x no worker");
+    play.hides("starting");
+}

@@ -128,6 +128,10 @@ pub fn status_text(model: &Model, service: &Service, status: &ServiceStatus) -> 
     if status.failure().is_none() && members::cut_off_tasks(&model.cluster, &service.id).next().is_some() {
         return Status::new(symbol::UNKNOWN, Tone::Warning, "unknown").text();
     }
+    let needs_worker = matches!(status, ServiceStatus::Waiting(_) | ServiceStatus::Failed(_));
+    if needs_worker && model.cluster.nodes.values().all(|node| !node.runs_tasks || members::is_down(node)) {
+        return Status::new(symbol::BAD, Tone::Bad, "no worker").text();
+    }
     let (symbol, tone) = match status {
         ServiceStatus::Settled => (symbol::GOOD, Tone::Good),
         ServiceStatus::Delivered | ServiceStatus::Stopped | ServiceStatus::Done => (symbol::GOOD, Tone::Dim),
