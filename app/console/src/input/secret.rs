@@ -53,6 +53,11 @@ impl SecretInput {
         self.bytes.is_empty()
     }
 
+    /// Whether the content is nothing but the key that confirms a page, pressed once or more.
+    pub fn is_only_confirmation(&self) -> bool {
+        !self.is_empty() && self.bytes.iter().all(|byte| *byte == b'y')
+    }
+
     pub fn push(&mut self, character: char) -> Result<(), SecretInputError> {
         let mut encoded = [0; 4];
         let result = self.extend(character.encode_utf8(&mut encoded).as_bytes());

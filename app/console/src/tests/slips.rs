@@ -302,3 +302,12 @@ fn a_paste_outside_a_text_field_is_the_value() {
     play.paste(PEM).shows("(private key, 4 lines, hidden)");
     play.keys("<enter>").paste(PEM).shows("(private key, 4 lines, hidden)");
 }
+
+#[test]
+fn the_confirming_key_does_not_become_the_value() {
+    let mut play = with_given("session_seed");
+    play.keys("4").select("session_seed").keys("r<enter>y<enter>y");
+    assert_eq!(play.changes(), 0);
+    play.shows("the value was only \"y\"");
+    play.hides("1 byte");
+}

@@ -4,6 +4,7 @@ use wardroom_commands::output::Stage;
 
 use super::{paths, plan, show_warning};
 use crate::effect::Effect;
+use crate::input::SecretInput;
 use crate::model::operation::{DetachedJob, LastKey, OperationPage};
 use crate::model::{Level, Model};
 use crate::operations::{Job, Operation};
@@ -75,6 +76,9 @@ fn refusal_reason(state: &OperationPage, is_read_only: bool, now_ms: i64) -> Opt
     if state.lacks_value() {
         return Some("type or paste the value first; press tab to go to its field".to_owned());
     }
+    if has_mistyped_value(state) {
+        return Some("the value was only \"y\"; type the real value, or read it from a file".to_owned());
+    }
     if let Some(problem) = state.page.passphrase_problem() {
         return Some(problem);
     }
@@ -99,16 +103,21 @@ fn refusal_reason(state: &OperationPage, is_read_only: bool, now_ms: i64) -> Opt
     (plan_shown_for_ms < READING_MS).then(|| "read the plan first, then press the key again".to_owned())
 }
 
+/// Whether the user has tried to confirm while the hidden field had the focus.
+fn has_mistyped_value(state: &OperationPage) -> bool {
+    state.page.typed_value().is_some_and(SecretInput::is_only_confirmation)
+}
+
 /// After a refused confirmation, moves the focus to the field that the user has to fill in or correct. An invalid
-/// passphrase is also wiped.
+/// passphrase or a mistyped value is also wiped.
 fn focus_missing_input(state: &mut OperationPage) {
     if let Some((position, _)) = state.existing_file_error() {
         state.page.form.focus = position;
     } else if state.needs_name_confirmation() {
         // The field for the name comes after all fields of the form.
         state.page.form.focus = state.page.form.position_after_fields();
-    } else if state.operation.is_ok() && state.page.passphrase_problem().is_some() {
-        // The rest of the form is valid. This wipes the passphrase and moves the focus to its first field.
+    } else if state.operation.is_ok() && (state.page.passphrase_problem().is_some() || has_mistyped_value(state)) {
+        // The rest of the form is valid. This wipes the hidden input and moves the focus to its first field.
         state.page.form.reset_secret_fields();
     }
 }
