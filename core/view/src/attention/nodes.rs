@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::{FileRecord, Node};
+use wardroom_api::{CONFIG, ClusterView};
 
 use super::{About, Check, Findings, Severity};
 use crate::evidence::{self, Evidence};
@@ -36,7 +36,7 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
 /// Says which tasks had secrets when the node last reported, what it has not confirmed, and why it is unreachable.
 fn describe_last_known_state(view: &ClusterView, node: &Node) -> String {
     let (held, sent): (Vec<&FileRecord>, Vec<&FileRecord>) = secrets::file_records_of_node(view, &node.id)
-        .filter(|file| !Evidence::of_file(view, file).is_confirmed())
+        .filter(|file| !file.secret_name.starts_with(CONFIG) && !Evidence::of_file(view, file).is_confirmed())
         .partition(|file| evidence::was_held(file));
 
     let mut parts = Vec::new();

@@ -174,7 +174,9 @@ fn leader_text(status: &v1::StatusResponse, view: &ClusterView) -> String {
 }
 
 fn secrets_text(view: &ClusterView) -> String {
-    let text = format!("{} of {} have a current version", view.current_secret_count(), view.secret_count());
+    // The managers count what they leave out of a summary, and do not tell configs from secrets.
+    let (current, total) = (view.current_secret_count(), view.secret_count());
+    let text = format!("{current} of {total} secrets and configs have a current version");
     let versions = view.secrets.values().flat_map(|secret| &secret.versions);
     let revoked = versions.filter(|version| version.state() == VersionState::Revoked).count();
     if revoked == 0 { text } else { format!("{text}, {} not yet erased", enum_names::count(revoked, "version")) }
