@@ -202,6 +202,7 @@ fn with_lost_manager(states: [VersionState; 2]) -> Play {
 fn a_version_is_not_called_erased_while_a_manager_may_have_it() {
     let mut play = with_lost_manager([VersionState::Destroyed; 2]);
     play.shows("may still be on mgr-3");
+    play.shows("? may remain");
     play.hides("erased");
 }
 

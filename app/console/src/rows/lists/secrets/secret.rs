@@ -7,7 +7,7 @@ use wardroom_spec::config_name::display_name;
 use wardroom_view::due::{self, Renewal};
 use wardroom_view::secret_index::FileCounts;
 use wardroom_view::secrets::{SecretState, partly_revoked_label, value_created_at_ms};
-use wardroom_view::{format, sources, time};
+use wardroom_view::{format, managers, sources, time};
 
 use crate::input::{char_key, ctrl};
 use crate::model::list::PrefixFold;
@@ -277,6 +277,9 @@ fn secret_cell(model: &Model, secret: &Secret, column: SecretColumn) -> Cell {
         SecretColumn::Version => plain(format!("v{}", secret.current)).by_number(secret.current),
         SecretColumn::State => match (model.states.state(secret, model.now_ms), partly_revoked_label(secret)) {
             (SecretState::Revoked, Some(label)) => Status::new(symbol::WARNING, Tone::Warning, label).text().into(),
+            (SecretState::Revoked, None) if managers::may_remain_on(&model.cluster, &secret.id).is_some() => {
+                Status::new(symbol::UNKNOWN, Tone::Warning, "may remain").text().into()
+            }
             (state, _) => secret_status(state).text().into(),
         },
         SecretColumn::Age => {
