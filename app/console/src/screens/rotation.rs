@@ -309,12 +309,17 @@ fn success_text(model: &Model, rotation: &Rotation) -> String {
     let finished = format!("The rotation to v{} finished within {}.", rotation.to, time::elapsed(duration_ms));
     let old_version = rotation.from;
     let is_first_value = old_version == 0;
+    let view = &model.cluster;
+    let versions = view.secrets.get(&rotation.secret_id).into_iter().flat_map(|secret| &secret.versions);
+    let earlier = versions.map(|version| version.number).filter(|number| *number < rotation.to);
+    let kept: Vec<u32> =
+        earlier.filter(|number| secrets::is_value_stored(view, &rotation.secret_id, *number)).collect();
     if is_first_value {
         finished
-    } else if secrets::is_value_stored(&model.cluster, &rotation.secret_id, old_version) {
-        format!("{finished} The managers still store v{old_version}.")
-    } else {
+    } else if kept.is_empty() {
         format!("{finished} The managers have erased v{old_version}.")
+    } else {
+        format!("{finished} The managers still store {}.", secrets::version_names(kept))
     }
 }
 
