@@ -24,13 +24,21 @@ pub(super) fn add_findings(view: &ClusterView, now_ms: i64, findings: &mut Findi
         }
 
         let what = format!("{} {state} for {}", format::node_name(view, node), time::age(now_ms, node.state_since_ms));
-        // The command uses the id, because another node may take over the hostname before the user runs it.
-        let command = format!("wardroom node ps {}", node.id);
+        let command = format!("wardroom node ps {}", argument_for(view, node));
         findings
             .add(severity, Check::NodeDown.finding_name(&node.hostname), what, About::Node(node.id.clone()))
             .why(describe_last_known_state(view, node))
             .command(command);
     }
+}
+
+/// The node's hostname, or its id if a command or a shell could take the hostname for something else.
+fn argument_for<'a>(view: &ClusterView, node: &'a Node) -> &'a str {
+    let name = &node.hostname;
+    let is_plain = name.starts_with(char::is_alphanumeric)
+        && name.chars().all(|character| character.is_ascii_alphanumeric() || "-._".contains(character));
+    let is_shared = view.nodes.values().any(|other| other.hostname == *name && other.id != node.id);
+    if is_plain && !is_shared && name != "self" { name } else { &node.id }
 }
 
 /// Says which tasks had secrets when the node last reported, what it has not confirmed, and why it is unreachable.

@@ -375,7 +375,7 @@ mod tests {
         );
         assert!(page.contains("Host:      unix:///x\nLeader:    none\n"), "{page}");
         assert!(page.contains("worker-1 down"), "{page}");
-        assert!(page.contains(" (wardroom node ps w) [failure "), "a name could mean another node later: {page}");
+        assert!(page.contains(" (wardroom node ps worker-1) [failure "), "{page}");
         let mut document = json!({});
         findings::add_json(&mut document, &view, &found, false, &crate::advice::Advice::default());
         let document = &document["needs"][0];
