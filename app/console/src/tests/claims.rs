@@ -27,6 +27,7 @@ fn a_service_on_silent_workers_is_unknown() {
     let mut play = with_silent_workers(NodeState::Unknown, |_| {});
     play.keys("5").shows("0 of 3 ???");
     play.hides("running");
+    play.keys("<enter>").shows("? last seen v4");
 }
 
 #[test]

@@ -514,6 +514,8 @@ fn in_memory_cell(model: &Model, service: &Service, grant: &Grant) -> Cell {
     let has_no_value = version == 0;
     let text = if has_no_value {
         bad(symbol::BAD) + plain(" revoked")
+    } else if tasks.iter().any(|task| tasks::is_state_unknown(model, task)) {
+        warning(symbol::UNKNOWN) + plain(format!(" last seen {summary}{pinned}"))
     } else if verified_count == tasks.len() && verified_count > 0 {
         good(symbol::GOOD) + plain(format!(" {summary}{pinned}"))
     } else {
