@@ -204,6 +204,12 @@ impl Value {
             Quoting::None if written.starts_with("export ") && (text.ends_with(';') || text.contains('\\')) => {
                 Some("keeps its ; or backslash, although a shell would remove it")
             }
+            _ if written
+                .rsplit_once(text)
+                .is_some_and(|(_, rest)| rest.starts_with("'#") || rest.starts_with("\"#")) =>
+            {
+                Some("ends at its closing quote, although a shell would read on; put a space before a comment")
+            }
             _ if text.contains(['\x1a', '\x1b', '\u{200b}', '\u{feff}']) => Some("has an invisible character"),
             _ if text.lines().skip(1).any(is_setting) => Some("includes the next variable's line; check its quotes"),
             _ => None,
@@ -587,6 +593,7 @@ mod tests {
             ("P=Tr0ub4dor #3xK9z\nK=a #note\n", "P ends at a #"),
             ("A=Xk29dkSMTP_PASSWORD=hq82\n", "A includes another variable"),
             ("L=`a`\n", "L keeps its quotes"),
+            ("Q='Zd83'#hiPq\nR='a' #note\n", "Q ends at its closing quote"),
             ("M=\"a\nN=b\"\n", "M includes the next"),
             ("export A=a B=b\n", "A includes another variable"),
             ("export A=a;\nB=Server=db;\n", "A keeps its ;"),
