@@ -589,7 +589,8 @@ fn a_short_password_is_not_retired_after_an_edit_of_another_field() {
     demo.feed(&["secret", "create", "url", "-"], b"smtp://app:pw5678@mail").ok();
     rotate(&demo, &value("pw9012", 587)).ok();
     await_finding(&demo, 3, "the secret url");
-    demo.line("secret revoke key@3 --yes").refused(0, &["the secret url also has the value of v3", "can fail"]);
+    demo.line("secret revoke key@3 --yes")
+        .refused(0, &["the secret url also has the value or a key of v3", "can fail"]);
 }
 
 #[test]
@@ -671,6 +672,25 @@ fn the_removal_of_a_secret_does_not_suggest_revoking_a_key_that_another_one_has(
     let removal = demo.line("secret rm key");
     assert!(!removal.err.contains("secret revoke"), "{}", removal.err);
     removal.refused(7, &["the secret renamed has the same value", "--retire-off key"]);
+}
+
+#[test]
+fn a_leak_stays_open_while_another_version_keeps_one_of_its_keys() {
+    let demo = Demo::empty(&binary());
+    let value = |host: &str, password: &str, token: &str| {
+        format!(r#"{{"host":"{host}","password":"{password}","token":"{token}"}}"#).into_bytes()
+    };
+    let erase = ["secret", "rotate", "app", "-", "--yes", "--erase-old"];
+    let report = |version: u32| demo.line(&format!("secret exposure app@{version}")).out;
+    demo.feed(&["secret", "create", "app", "-"], &value("a", "Zq8vT2mB", "Pk38dVn5")).ok();
+    demo.feed(&erase, &value("a", "Zq8vT2mB", "Hq72kd9L")).ok();
+    assert!(report(1).contains("it is also in app@2"), "{}", report(1));
+
+    demo.feed(&erase[..5], &value("b", "Zq8vT2mB", "Hq72kd9L")).ok();
+    demo.feed(&erase, &value("b", "Yq8vT2mC", "Lp4Rt8Wz")).ok();
+    assert!(report(3).contains("it is also in app@2"), "{}", report(3));
+    demo.line("secret revoke app@2 --yes").ok();
+    assert!([1, 3].into_iter().all(|version| !report(version).contains("it is also in")));
 }
 
 #[test]

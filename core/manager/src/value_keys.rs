@@ -49,9 +49,9 @@ impl ValueKeys {
         self.texts.len()
     }
 
-    /// The length of all keys together, or that of the value if it has none.
-    pub(crate) fn size(&self) -> usize {
-        if self.is_empty() { self.whole.len() } else { self.texts.iter().map(Vec::len).sum() }
+    /// The length of the shortest key, or that of the value if it has none.
+    pub(crate) fn min_size(&self) -> usize {
+        self.texts.iter().map(Vec::len).min().unwrap_or(self.whole.len())
     }
 
     pub(crate) fn is_empty(&self) -> bool {
@@ -76,19 +76,33 @@ impl ValueKeys {
     /// that is merely a part of the next one, such as `Summer2024` and `Summer2024!`, is replaced.
     pub(crate) fn are_all_in(&self, other: &SecretBytes) -> bool {
         let other_keys = Self::of(other);
-        let found = self.found_in(&other_keys);
-        let is_kept = |key: &Vec<u8>| other_keys.has_exactly(key) || (found.contains(key) && is_surely_key(key));
-        (!self.is_empty() && self.texts.iter().all(is_kept)) || self.is_kept_in(&other_keys)
+        self.are_all_kept(&self.found_in(&other_keys), &other_keys)
     }
 
-    /// Whether revoking these keys may break `other`, because that has all of them, or one that is surely a key.
+    /// Whether a leak of these keys is also one of `other`, because that has all of them, or one that is surely a key.
+    pub(crate) fn leak_with(&self, other: &SecretBytes) -> bool {
+        let other_keys = Self::of(other);
+        let found = self.found_in(&other_keys);
+        self.are_all_kept(&found, &other_keys) || self.is_any_kept(&found, &other_keys)
+    }
+
+    /// Like [`Self::leak_with`], but a key also counts if it is merely a part of another one. In doubt, revoking these
+    /// keys may break `other`.
     pub(crate) fn are_needed_by(&self, other: &SecretBytes) -> bool {
         let other_keys = Self::of(other);
         let found = self.found_in(&other_keys);
         (!self.is_empty() && found.len() == self.len())
-            || found.iter().any(|key| is_surely_key(key))
-            || self.named.iter().any(|password| other_keys.has_exactly(password))
+            || self.is_any_kept(&found, &other_keys)
             || self.is_kept_in(&other_keys)
+    }
+
+    fn are_all_kept(&self, found: &BTreeSet<&Vec<u8>>, other: &Self) -> bool {
+        let is_kept = |key: &Vec<u8>| other.has_exactly(key) || (found.contains(key) && is_surely_key(key));
+        (!self.is_empty() && self.texts.iter().all(is_kept)) || self.is_kept_in(other)
+    }
+
+    fn is_any_kept(&self, found: &BTreeSet<&Vec<u8>>, other: &Self) -> bool {
+        found.iter().any(|key| is_surely_key(key)) || self.named.iter().any(|password| other.has_exactly(password))
     }
 
     fn has_exactly(&self, key: &[u8]) -> bool {

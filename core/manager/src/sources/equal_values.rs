@@ -10,13 +10,13 @@ use wardroom_state::model::secret::{SharedSetting, SharedValue, Version};
 use wardroom_view::time;
 
 use crate::context::Context;
-use crate::sources::{identities, uses};
+use crate::sources::{identities, issuing_source_path, uses};
 use crate::value_keys::{ValueKeys, trim_value};
 
 /// How many other versions are listed for one value.
 const OTHERS_MAX: usize = 20;
 
-/// Lists the versions that are stored or in use, and have the value of this version in another secret, or all its keys
+/// Lists the versions that are stored or in use, and have the value of this version in another secret, or its keys
 /// in another form, such as a password in a URL. Those in use come first.
 pub(crate) fn find(context: &Context, id: &SecretId, version: u32) -> Vec<SharedValue> {
     let Some(value) = value_of(context, id, version) else { return Vec::new() };
@@ -46,23 +46,37 @@ pub(crate) fn settings(context: &Context, id: &SecretId, version: u32) -> Vec<Sh
         .collect()
 }
 
-/// Only the secret's own later versions, and values that are longer than the keys, are decrypted. That spares the many
-/// values that were generated alike.
+/// Whether `new`, the successor of this version, keeps one of its passwords or keys.
+pub(crate) fn is_key_kept(context: &Context, id: &SecretId, version: u32, new: &SecretBytes) -> bool {
+    let old = value_of(context, id, version).filter(|old| !trim_value(old).equals(trim_value(new).expose()));
+    old.is_some_and(|old| key_test(context, id, ValueKeys::of(&old))(new))
+}
+
+/// Returns a test for values that have one of the `keys` of the secret `id`. The values that a source issues have one
+/// password or key each, and whatever else they have in common is not secret.
+fn key_test(context: &Context, id: &SecretId, keys: ValueKeys) -> impl Fn(&SecretBytes) -> bool {
+    let is_issued = context.replica.read(|state| state.secrets().get(id).and_then(issuing_source_path).is_some());
+    move |other| if is_issued { keys.are_all_in(other) } else { keys.leak_with(other) }
+}
+
+/// Only the secret's own versions, and values that are longer than a key, are decrypted. That spares the many values
+/// that were generated alike.
 fn versions_with_keys(context: &Context, id: &SecretId, version: u32, value: &SecretBytes) -> Vec<(SecretId, u32)> {
     let (keys, equal) = (ValueKeys::of(value), versions_in(context, id, value));
-    let keys_size = keys.size();
+    let key_size = keys.min_size();
+    let has_keys = key_test(context, id, keys);
     let is_candidate = |secret: &SecretId, other: &Version| {
         if secret == id {
-            return other.number > version && !equal.contains(&other.number);
+            return other.number != version && !equal.contains(&other.number);
         }
-        other.size as usize > keys_size || (other.size as usize == keys_size && keys_size != value.len())
+        other.size as usize > key_size || (other.size as usize == key_size && key_size != value.len())
     };
     let mut found: Vec<(SecretId, u32)> = context.replica.read(|state| {
         let all =
             state.secrets().iter().flat_map(|(id, secret)| secret.versions.values().map(move |other| (id, other)));
         all.filter(|(id, other)| is_candidate(id, other)).map(|(id, other)| (id.clone(), other.number)).collect()
     });
-    found.retain(|(id, number)| value_of(context, id, *number).is_some_and(|other| keys.are_all_in(&other)));
+    found.retain(|(id, number)| value_of(context, id, *number).is_some_and(|other| has_keys(&other)));
     found
 }
 

@@ -291,7 +291,9 @@ async fn import_one(
     started: &mut Vec<v1::RotateSecretResponse>,
     session: &mut Session,
 ) -> Result<Option<u64>, Report> {
-    let fix = format!("to use the file's value, type only that value into `wardroom secret rotate {secret} -`");
+    let fix = format!(
+        "unless the file's value has leaked, you can type only that value into `wardroom secret rotate {secret} -`"
+    );
     let note = match step {
         ImportStep::Create => return create(env, secret, value, session).await.map(Some),
         ImportStep::Rotate => return import_value(secret, value, started, session).await.map(Some),

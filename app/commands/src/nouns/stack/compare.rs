@@ -100,7 +100,7 @@ pub async fn compare(
     } else {
         format!("{reason_to_keep}; version {} remains current", secret.current)
     };
-    session.output.note(&format!("{subject}: {text}; to use the file's value, run {rotate}"));
+    session.output.note(&format!("{subject}: {text}; to use the file's value, unless it has leaked, run {rotate}"));
     Ok(Comparison::FileOutdated(text))
 }
 

@@ -289,20 +289,17 @@ fn prepare_rotation(
     });
     let new_value = NewValue { secret: &secret.id, version: &version_id, bytes: &value.bytes };
     let mut commands = identities::rotation_with_tracking(call, &new_value, rotate);
-    drop(value);
-
     if let Some(command) = expiry_command {
         commands.push(command);
     }
     if request.erase_old {
         call.require(NeedsUpgrade::EraseOld)?;
         commands.push(Command::EraseOld { rotation: id.clone() });
-        commands.extend(shared_values::record_commands(
-            call,
-            &secret.id,
-            shared_current_value(call, &secret.id, request),
-        ));
+        let mut elsewhere = shared_current_value(call, &secret.id, request);
+        elsewhere.add_successor(call, &secret.id, &value.bytes);
+        commands.extend(shared_values::record_commands(call, &secret.id, elsewhere));
     }
+    drop(value);
     Ok(NewRotation { id, version_id, commands })
 }
 

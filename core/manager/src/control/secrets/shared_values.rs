@@ -1,9 +1,10 @@
 //! Finds the other secrets and the settings that have a value which an operator is about to replace or destroy.
 
+use wardroom_keys::SecretBytes;
 use wardroom_state::Feature;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::{SharedSetting, SharedValue, is_sensitive};
+use wardroom_state::model::secret::{Secret, SharedSetting, SharedValue, is_sensitive};
 use wardroom_state::validate::CONFIG_PREFIX;
 
 use crate::auth::member::Member;
@@ -16,14 +17,30 @@ pub(super) struct Elsewhere {
     settings: Vec<SharedSetting>,
 }
 
+impl Elsewhere {
+    /// Adds the version that is about to be created, if it keeps a key of the current one.
+    pub(super) fn add_successor(&mut self, call: &Call, id: &SecretId, new: &SecretBytes) {
+        let numbers = call.replica.read(|state| {
+            let secret = state.secrets().get(id).filter(|secret| is_compared(secret))?;
+            Some((secret.current?, state.next_version(secret).ok()?.0))
+        });
+        if let Some((version, other_version)) = numbers
+            && equal_values::is_key_kept(call, id, version, new)
+        {
+            self.values.push(SharedValue { version, other_secret: id.clone(), other_version });
+        }
+    }
+}
+
+fn is_compared(secret: &Secret) -> bool {
+    is_sensitive(&secret.labels) && !secret.name.starts_with(CONFIG_PREFIX)
+}
+
 /// Compares the selected versions with other secrets and with the settings of services. For a member, these are only
 /// those of its team, because it could otherwise test guesses of foreign values.
 pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool) -> Elsewhere {
     let versions: Vec<u32> = call.replica.read(|state| {
-        let secret = state
-            .secrets()
-            .get(id)
-            .filter(|secret| is_sensitive(&secret.labels) && !secret.name.starts_with(CONFIG_PREFIX));
+        let secret = state.secrets().get(id).filter(|secret| is_compared(secret));
         secret.iter().flat_map(|secret| secret.versions.keys().copied()).collect()
     });
     let selected = || versions.iter().copied().filter(|version| is_selected(*version));
@@ -52,11 +69,14 @@ pub(super) fn warnings(call: &Call, id: &SecretId, found: &Elsewhere, effect: &s
                 Some(other) => format!("the secret {}", other.name),
                 None => "a reader of a removed secret".to_owned(),
             };
-            format!("{holder} also has the value of v{version}, which {effect}")
+            format!("{holder} also has the value or a key of v{version}, which {effect}")
         });
         let in_settings = found.settings.iter().filter_map(|shared @ SharedSetting { version, .. }| {
             let effect = if state.has_working_credential(id, *version) { effect } else { "is not erased there" };
-            Some(format!("{} also has the value of v{version}, which {effect}", state.describe_setting(shared)?))
+            Some(format!(
+                "{} also has the value or a key of v{version}, which {effect}",
+                state.describe_setting(shared)?
+            ))
         });
         warnings.chain(in_settings).collect()
     })
