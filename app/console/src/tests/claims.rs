@@ -54,10 +54,19 @@ fn a_revocation_ends_the_first_steps() {
 }
 
 #[test]
-fn an_orphaned_task_is_not_called_stopped() {
-    let mut play = with_silent_workers(NodeState::Down, |task| task.set_state(v1::TaskState::Orphaned));
+fn an_orphaned_task_is_not_called_stopped_until_its_worker_has_been_back() {
+    let orphaned_at = |state_since_ms: i64| {
+        with_silent_workers(NodeState::Down, |task| {
+            task.set_state(v1::TaskState::Orphaned);
+            task.state_since_ms = state_since_ms;
+        })
+    };
+    let view = cluster();
+    let down_since_ms = || view.nodes.values().map(|node| node.state_since_ms);
+    let mut play = orphaned_at(down_since_ms().max().unwrap());
     play.keys("8").shows("? unknown");
     play.hides("stopped task");
+    orphaned_at(down_since_ms().min().unwrap() - 1).keys("8").shows("stopped task");
 }
 
 #[test]

@@ -4,7 +4,7 @@
 use ratatui::layout::{Margin, Position, Rect};
 use wardroom_api::v1::Secret;
 use wardroom_spec::config_name::display_name;
-use wardroom_view::{Capabilities, format, keys};
+use wardroom_view::{Capabilities, format, keys, managers};
 
 use super::gap_below_title;
 use crate::model::geometry::NO_ROW;
@@ -232,8 +232,8 @@ impl<'a> Picture<'a> {
             // The master key also encrypts the keys of the secret's other versions, so list them inside its box.
             let are_stolen =
                 self.theft.is_some_and(|theft| theft.opens == Opens::Everything && layer.is_exposed_by(theft));
-            let versions =
-                values::selected_secret(self.model).map(|secret| other_version_keys(secret, are_stolen, inner.width));
+            let versions = values::selected_secret(self.model)
+                .map(|secret| other_version_keys(self.model, secret, are_stolen, inner.width));
             inner = draw_on_last_line(canvas, inner, versions.unwrap_or_default());
         } else if spacing.spare_lines >= min_spare_for_gap_below {
             inner.height = inner.height.saturating_sub(BLANK_LINE);
@@ -413,14 +413,17 @@ fn disks_in_one_line(disks: &[Layer], width: u16) -> Text {
 
 /// Lists the encryption keys of the secret's versions other than the current one, newest first, as far as they fit. If
 /// `are_stolen` is true, the keys that still exist are shown as known to a thief.
-fn other_version_keys(secret: &Secret, are_stolen: bool, width: u16) -> Text {
+fn other_version_keys(model: &Model, secret: &Secret, are_stolen: bool, width: u16) -> Text {
     let mut text = Text::default();
     let mut has_explained_symbol = false;
+    let may_remain = managers::may_remain_on(&model.cluster, &secret.id).is_some();
     for version in secret.versions.iter().rev().filter(|version| version.number != secret.current) {
         let name = format!(" v{}", version.number);
         // The check value that identifies a version's key is empty once that key is destroyed.
         let is_destroyed = version.key_check.is_empty();
-        let item = if is_destroyed && has_explained_symbol {
+        let item = if is_destroyed && may_remain {
+            warning(symbol::UNKNOWN) + dim(format!("{name}: may remain"))
+        } else if is_destroyed && has_explained_symbol {
             line(symbol::DESTROYED_KEY) + dim(name)
         } else if is_destroyed {
             has_explained_symbol = true;

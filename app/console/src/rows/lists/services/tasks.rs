@@ -240,10 +240,10 @@ fn time_line(model: &Model, task: &Task, TimeLines { period, width }: &TimeLines
 
 /// Whether the task had not ended when its worker became unreachable.
 pub fn is_state_unknown(model: &Model, task: &Task) -> bool {
-    let node = model.cluster.nodes.get(&task.node_id);
-    // It is the managers that mark a task as orphaned, so that state does not mean that it has ended.
-    let may_run = task.state() <= TaskState::Running || task.state() == TaskState::Orphaned;
-    may_run && node.is_some_and(|node| members::is_node_unreachable(&model.cluster, node))
+    let Some(node) = model.cluster.nodes.get(&task.node_id) else { return false };
+    // It is the managers that mark a task as orphaned. It has ended only if its worker has been back since.
+    let is_orphan = task.state() == TaskState::Orphaned && task.state_since_ms >= node.state_since_ms;
+    (task.state() <= TaskState::Running || is_orphan) && members::is_node_unreachable(&model.cluster, node)
 }
 
 pub fn task_status(model: &Model, task: &Task) -> Status {
@@ -382,10 +382,10 @@ pub fn rotation_state(view: &ClusterView, rotation: &Rotation) -> Status {
     }
 }
 
-/// Returns the note for a rotation that changes no task. It uses the past tense once the rotation has ended, because
-/// tasks that were started later may use the secret.
+/// Returns the note for a rotation that changes no task. Tasks that were cut off, or were started later, may
+/// still use the secret.
 pub fn no_tasks_note(rotation: &Rotation) -> &'static str {
-    if rotations::is_running(rotation) { "no task reads it" } else { "no task was running" }
+    if rotations::is_running(rotation) { "reaches no task" } else { "reached no task" }
 }
 
 /// Lists the running rotations before the others, each newest first. A completed rotation is hidden behind the list's
