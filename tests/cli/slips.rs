@@ -79,10 +79,8 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
     demo.line("secret update --retire-off mail").ok();
     demo.line("secret create mail --generate 9").refused(7, &["secret rotate mail -`"]);
 
-    demo.feed(&["secret", "create", "tls", "-"], b"-----BEGIN PRIVATE KEY-----\nMIGHAgEAMBMGByqGSM49").ok();
+    demo.feed(&["secret", "create", "tls", "-"], b"-----BEGIN PRIVATE KEY-----\nMIIEvQ").ok();
     let erase = ["secret", "rotate", "tls", "-", "--yes", "--erase-old"];
-    demo.feed(&erase[..5], b"only a certificate").refused(7, &["has no private key"]);
-    demo.line("secret update --label-add wardroom.allow-placeholder=v1 tls").ok();
     demo.feed(&erase, b"only a certificate").refused(7, &["the old one must stay"]);
 
     let create = ["secret", "create", "--template-driver", "golang", "vars", "-"];

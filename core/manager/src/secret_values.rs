@@ -145,9 +145,6 @@ pub(crate) fn replacement_refusal(
         );
     }
 
-    if has_private_key(current) && !has_private_key(new) && !is_rollback {
-        return replaced(secret).refusal("has no private key, but the current value has one");
-    }
     // A server may take an empty password for none at all.
     let loses_password = has_emptied_field(current, new) || (has_filler_password(new) && !has_filler_password(current));
     if loses_password && !is_rollback {
@@ -191,6 +188,9 @@ pub(crate) fn unattended_refusal(
         None => Some("has no certificate, but the current value has one".to_owned()),
     };
     let mut problem = problem_of(new).filter(|_| problem_of(current).is_none());
+    if has_private_key(current) && !has_private_key(new) {
+        problem = Some("has no private key, but the current value has one".to_owned());
+    }
     if loses_key(current, new) && is_only_words(new) {
         problem = Some("looks like an error message, and would replace a real key".to_owned());
     }

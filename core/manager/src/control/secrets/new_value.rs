@@ -78,7 +78,10 @@ pub(super) fn plan_checks(
             checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string()));
         }
     }
-    if origin != ValueOrigin::Generated && secret_values::loses_key(&current, new_value) {
+    if has_private_key(&current) && !has_private_key(new_value) {
+        let problem = "has no private key, but the current value has one; check that no file was missing";
+        checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+    } else if origin != ValueOrigin::Generated && secret_values::loses_key(&current, new_value) {
         let problem = "seems to lack a key that the current value has; check that it is no example or error message";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
     }
