@@ -73,6 +73,22 @@ fn a_program_that_uses_the_old_value_is_restarted_although_its_child_has_read_th
 }
 
 #[test]
+fn a_server_is_restarted_although_a_helper_rereads_its_file() {
+    if !root_or_skip("a server and a helper") || !installed_or_skip("a server", "tools", &["/usr/bin/python3"]) {
+        return;
+    }
+    let demo = Demo::reused(&binary());
+    demo.feed(&["secret", "create", "pw", "-"], b"one").ok();
+    let script = r#"while sleep 0.05; do cat $WARDROOM_SECRETS_DIR/pw >/dev/null; done &
+        PW=$(cat $WARDROOM_SECRETS_DIR/pw) exec /usr/bin/python3 -uc \
+            'import os, signal; print(os.environ["PW"]); signal.pause()'"#;
+    let options = ["--secret", "pw", "--update-monitor", "1s", "--", "sh", "-c", script];
+    demo.run(&[&["service", "create", "--name", "web"][..], &options].concat()).ok();
+    demo.feed(&["secret", "rotate", "pw", "-", "--yes"], b"two").ok();
+    until("the server has v2", || logs(&demo, "web").contains(&"two".to_owned()).then_some(()));
+}
+
+#[test]
 fn a_program_reads_its_open_file_until_it_is_restarted_or_the_file_is_revoked() {
     if !installed_or_skip("a program that keeps its file open", "tools", &["/usr/bin/python3"]) {
         return;

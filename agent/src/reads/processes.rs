@@ -86,6 +86,9 @@ pub(super) trait ProcessTable {
 
     /// Whether the process is PID 1 of a container. Such a process becomes the parent of all orphans in the container.
     fn is_first_of_container(&self, pid: u32) -> bool;
+
+    /// Whether the process is a shell, an init or a placeholder, which only start programs or wait.
+    fn is_launcher(&self, pid: u32) -> bool;
 }
 
 /// The processes of this machine, from `/proc`. The list is cached briefly, because many tasks may read a new version
@@ -148,6 +151,15 @@ impl ProcessTable for ProcFs {
 
     fn is_first_of_container(&self, pid: u32) -> bool {
         read_status(pid).is_some_and(|status| status.container_pid == Some(1))
+    }
+
+    fn is_launcher(&self, pid: u32) -> bool {
+        const NAMES: [&str; 10] =
+            ["ash", "bash", "dash", "docker-init", "dumb-init", "sh", "sleep", "tail", "tini", "wardroom"];
+        // The command is the name of a script or of a BusyBox applet, and the executable that of its interpreter.
+        let command = Process { pid, started: 0 }.command();
+        let executable = std::fs::read_link(format!("/proc/{pid}/exe")).unwrap_or_default();
+        NAMES.iter().any(|name| command == *name || executable.ends_with(name))
     }
 }
 
@@ -343,6 +355,8 @@ pub(super) mod tests {
     pub(in crate::reads) struct Processes {
         pub(in crate::reads) now: Ticks,
         pub(in crate::reads) first_of_container: u32,
+        /// All other processes are shells.
+        pub(in crate::reads) server: u32,
         pub(in crate::reads) all: BTreeMap<u32, ProcessStat>,
     }
 
@@ -376,6 +390,10 @@ pub(super) mod tests {
 
         fn is_first_of_container(&self, pid: u32) -> bool {
             self.first_of_container == pid
+        }
+
+        fn is_launcher(&self, pid: u32) -> bool {
+            self.server != pid
         }
     }
 

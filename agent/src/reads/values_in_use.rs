@@ -2,7 +2,8 @@
 //!
 //! A process has the version that it has read last. A forked process has the version that its parent had at the time of
 //! the fork, until it reads the file itself or runs another program. If that parent has ended, the version that any
-//! process read last before the fork counts.
+//! process read last before the fork counts. If all readers of a version have ended, as the `cat` of a start script does,
+//! they may have handed it to a server, which has it until it reads the file itself.
 
 use std::collections::BTreeMap;
 
@@ -186,7 +187,26 @@ impl TargetReads {
                 return Some(Process { pid, started: stat.started });
             }
         }
-        None
+        self.find_server_without_read(&stats, task, processes)
+    }
+
+    /// Finds a server that has never read the file, and is older than the first read of the current version. If a
+    /// running process has read both versions, that one is taken to be their user instead.
+    fn find_server_without_read(
+        &self,
+        stats: &BTreeMap<u32, ProcessStat>,
+        task: &str,
+        processes: &impl ProcessTable,
+    ) -> Option<Process> {
+        if self.by_process.values().any(|history| history.len() > 1) {
+            return None;
+        }
+        let (_, read_at) = self.all_reads.last()?;
+        let mut older = stats.iter().filter(|(_, stat)| !stat.is_forked && stat.started + EVENT_DELAY < *read_at);
+        let (&pid, stat) = older.find(|&(&pid, _)| {
+            self.history_of(pid, stats).is_none() && processes.sees_files_of(pid, task) && !processes.is_launcher(pid)
+        })?;
+        Some(Process { pid, started: stat.started })
     }
 
     /// Drops the reads of older versions from the histories. Call this once no process has an older version, because

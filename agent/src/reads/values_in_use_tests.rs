@@ -87,6 +87,19 @@ fn a_daemon_has_what_its_ended_parent_had_read() {
 }
 
 #[test]
+fn a_server_may_have_what_an_ended_reader_has_handed_to_it() {
+    // The first reader is `cat`, or a process that keeps running and reads again.
+    for (first_reader, started, has_old) in [(11, 0, true), (11, 200, false), (12, 0, false)] {
+        let mut processes = Processes::default().with(11, 1, 0, false).with(12, 1, 0, false);
+        let mut reads = rotated(&[first_reader], &mut processes);
+        processes.end(11);
+        let processes = Processes { server: 10, ..processes }.with(10, 1, started, false);
+        assert_eq!(read(&mut reads, 2, processes.find(12), &processes), !has_old, "{first_reader} {started}");
+        assert_eq!(read(&mut reads, 2, processes.find(10), &processes), has_old, "it has read the new one itself");
+    }
+}
+
+#[test]
 fn processes_outside_of_the_task_do_not_count() {
     let mut processes = Processes::default().with(10, 1, 0, false).with(900, 1, 150, true).with(901, 900, 150, true);
     let mut reads = rotated(&[10], &mut processes);

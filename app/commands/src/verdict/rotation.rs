@@ -197,13 +197,13 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
 }
 
 /// With `on-change=auto`, only the rotation shows which tasks reread the file instead of being restarted. That is a
-/// risk if the old value will stop working, or if the process that has it is not the one that has reread the file.
+/// risk if the old value will stop working.
 fn warn_of_tasks_that_only_reread(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::Rotation) {
-    /// How long a worker may need to prove that an erased value is unused.
-    const PROOF_MS: i64 = 2_000;
-    let v1::Rotation { secret_id, from, to, finished_at_ms, .. } = rotation;
+    let v1::Rotation { secret_id, from, to, .. } = rotation;
     let mut withdrawals = view.secrets.get(secret_id).into_iter().flat_map(credentials::pending_withdrawals);
-    let is_withdrawn = withdrawals.any(|credential| credential.version == *from);
+    if !withdrawals.any(|credential| credential.version == *from) {
+        return;
+    }
     let read_files = |version: u32| {
         let files = view.file_records_of_secret(secret_id);
         files.filter(move |file| file.version == version && file.reading() == v1::Reading::Read)
@@ -211,7 +211,6 @@ fn warn_of_tasks_that_only_reread(verdict: &mut Verdict, view: &ClusterView, rot
     let new_readers: BTreeSet<&str> = read_files(*to).map(|file| file.task_id.as_str()).collect();
     let services: BTreeSet<&str> = read_files(*from)
         .filter(|file| new_readers.contains(file.task_id.as_str()))
-        .filter(|file| is_withdrawn || (file.memory.is_some() && finished_at_ms - file.since_ms >= PROOF_MS))
         .map(|file| wardroom_api::service_of(&file.task_name))
         .collect();
     let is_automatic = |grant: &v1::Grant| grant.secret_id == *secret_id && grant.on_change() == v1::OnChange::Auto;
@@ -224,7 +223,7 @@ fn warn_of_tasks_that_only_reread(verdict: &mut Verdict, view: &ClusterView, rot
              the secret with on-change=restart",
             copies::abbreviated_list(&names)
         );
-        verdict.note(if is_withdrawn { NoteLevel::Warning } else { NoteLevel::Note }, text);
+        verdict.note(NoteLevel::Warning, text);
     }
 }
 
