@@ -35,6 +35,27 @@ fn a_command_says_what_it_waits_for_without_a_terminal() {
 }
 
 #[test]
+fn a_stack_keeps_its_generated_value_until_a_removal_is_confirmed() {
+    let demo = Demo::reused(&binary());
+    let dir = tempfile::tempdir().unwrap();
+    let deploy = |secrets: &str| {
+        let file = dir.path().join("stack.yml");
+        let services = "services: {db: {command: sleep 1000, x-wardroom: {executor: process}}}";
+        std::fs::write(&file, format!("{services}\n{secrets}")).unwrap();
+        demo.line(&format!("stack deploy --prune -c {} shop", file.display()))
+    };
+    std::fs::write(dir.path().join("key"), "first").unwrap();
+    deploy("secrets: {key: {file: key}}").ok();
+    demo.line("secret rotate shop_key --generate 32 --yes").ok();
+    for removal in [deploy(""), demo.line("stack rm shop")] {
+        removal.refused(0, &["secret shop_key is kept: its value was generated"]);
+    }
+    demo.line("secret inspect shop_key").ok();
+    demo.line("stack rm shop --yes").ok();
+    demo.line("secret inspect shop_key").refused(3, &["shop_key"]);
+}
+
+#[test]
 fn a_missing_home_is_looked_up() {
     let mut command = std::process::Command::new(binary());
     let output = command.args(["context", "use", "no-such-context"]).env_clear().output().unwrap();

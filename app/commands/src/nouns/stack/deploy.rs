@@ -23,9 +23,6 @@ use crate::output::Plan;
 use crate::session::Session;
 use crate::{batch, follow};
 
-const STILL_IN_USE_REASON: &str =
-    "a service uses it until its update finishes; the next deployment with --prune removes it";
-
 /// Deploys a stack on a wardroom cluster: loads the files, works out and checks the steps, has the plan approved, runs
 /// the steps, and waits for the result.
 pub async fn run(deploy: &StackDeploy, session: &mut Session) -> Result<(), Report> {
@@ -127,9 +124,7 @@ impl Deployment<'_> {
             Step::KeepService(index, _) => self.service_row(StepAction::Keep, *index, "no change"),
             Step::RemoveService(name) => StepRow::new(StepAction::Remove, format!("service {name}"), ""),
             Step::RemoveSecret(name) => StepRow::new(StepAction::Remove, format!("secret {name}"), ""),
-            Step::DeferSecretRemoval(name) => {
-                StepRow::new(StepAction::Keep, format!("secret {name}"), STILL_IN_USE_REASON)
-            }
+            Step::KeepSecret(name, reason) => StepRow::new(StepAction::Keep, format!("secret {name}"), *reason),
         }
     }
 
@@ -216,7 +211,7 @@ impl Deployment<'_> {
             self.completed.iter().map(|step| format!("{} {}", step.action.label(), step.name)).collect();
         let not_done: Vec<String> = remaining_steps
             .iter()
-            .filter(|step| !matches!(step, Step::KeepService(..) | Step::DeferSecretRemoval(_)))
+            .filter(|step| !matches!(step, Step::KeepService(..) | Step::KeepSecret(..)))
             .map(|step| self.describe(step))
             .map(|row| format!("{} {}", row.action.label(), row.subject))
             .collect();
@@ -267,8 +262,8 @@ impl Deployment<'_> {
                 let name = &self.stack.services[*index].value.name;
                 session.output.line_before_end(&format!("Service {name} is up to date"))
             }
-            Step::DeferSecretRemoval(name) => {
-                session.output.note(&format!("secret {name} is kept: {STILL_IN_USE_REASON}"));
+            Step::KeepSecret(name, reason) => {
+                session.output.note(&format!("secret {name} is kept: {reason}"));
                 Ok(())
             }
             Step::RemoveService(name) => {
@@ -451,7 +446,7 @@ mod tests {
             deferred_errors: Vec::new(),
             with_registry_auth: false,
         };
-        let remaining = [Step::RemoveService("shop_old".into()), Step::DeferSecretRemoval("shop_key".into())];
+        let remaining = [Step::RemoveService("shop_old".into()), Step::KeepSecret("shop_key".into(), "")];
         assert_eq!(
             deployment.add_progress_to_error(Report::failure("no leader"), &remaining).message,
             "no leader\ndone: secret created shop_db, service created shop_web\nnot done: remove service shop_old"

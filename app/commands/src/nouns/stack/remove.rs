@@ -17,6 +17,10 @@ use crate::output::Plan;
 use crate::output::{Ask, PlanRefusal};
 use crate::session::{Calls, Session};
 
+/// The stack's file has another value, so a new deployment would not bring this one back.
+pub const GENERATED_REASON: &str =
+    "its value was generated, and may exist nowhere else; to destroy it, use `secret rm`";
+
 pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report> {
     for stack in stacks {
         check_name(stack)?;
@@ -51,7 +55,13 @@ async fn remove_stack(stack: &str, removed: &mut Vec<Value>, session: &mut Sessi
         }
     }
     let mut removed_secrets = Vec::new();
+    let is_confirmed = session.check_confirmable().is_ok();
     for secret in &secrets {
+        if secret::remove::is_generated(secret) && !is_confirmed {
+            let name = &secret.name;
+            session.output.warn(&format!("secret {name} is kept: {GENERATED_REASON}, or `stack rm` with --yes"));
+            continue;
+        }
         match remove_secret(secret.clone(), session).await {
             Ok(removed_secret) => {
                 removed.push(json!({ "kind": "secret", "name": secret.name, "id": secret.id }));
@@ -208,10 +218,6 @@ pub async fn remove_service(name: &str, reference: &str, session: &mut Session) 
 /// Removes a secret, and prints the same progress line as Docker.
 pub async fn remove_secret(secret: v1::Secret, session: &mut Session) -> Result<RemovedSecret, Report> {
     session.output.line_before_end(&format!("Removing secret {}", secret.name))?;
-    // The stack's file has another value, so a new deployment does not bring this one back.
-    if secret::remove::is_generated(&secret) {
-        session.output.warn(&format!("the value of {} was generated; only a backup can bring it back", secret.name));
-    }
     let removed = RemovedSecret::remove(secret.clone(), &secret.id, session).await;
     removed.map_err(|error| Report::from(error).with_context(format!("failed to remove secret {}", secret.name)))
 }

@@ -9,7 +9,12 @@ use wardroom_docker::earlier_values::DEPLOYED_LABEL;
 use wardroom_spec::compose::{BUILT_IN_NETWORKS, Located, NAMESPACE_LABEL, Origin, Problems, Stack, StackSecret};
 use wardroom_view::format::service_name;
 
+use super::remove::GENERATED_REASON;
 use super::{belongs_to_stack, labels};
+use crate::nouns::secret::remove::is_generated;
+
+const STILL_IN_USE_REASON: &str =
+    "a service uses it until its update finishes; the next deployment with --prune removes it";
 
 /// One step of a deployment. A `usize` is an index into `Stack::secrets` or `Stack::services`.
 #[derive(Clone, Debug, PartialEq)]
@@ -32,9 +37,8 @@ pub enum Step {
     KeepService(usize, String),
     RemoveService(String),
     RemoveSecret(String),
-    /// `--prune` would remove this secret, because the compose files no longer define it. It is kept for now, since a
-    /// service still uses it until that service's update has finished.
-    DeferSecretRemoval(String),
+    /// `--prune` keeps this secret for this reason, although the compose files no longer define it.
+    KeepSecret(String, &'static str),
 }
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -253,8 +257,9 @@ fn prune_steps(stack: &Stack, stack_name: &str, existing: &ExistingObjects<'_>) 
             continue;
         }
         if used_now.contains(name) {
-            // A service needs the secret until its update has finished, so a later `--prune` has to remove it.
-            steps.push(Step::DeferSecretRemoval(name.to_owned()));
+            steps.push(Step::KeepSecret(name.to_owned(), STILL_IN_USE_REASON));
+        } else if is_generated(secret) {
+            steps.push(Step::KeepSecret(name.to_owned(), GENERATED_REASON));
         } else {
             steps.push(Step::RemoveSecret(name.to_owned()));
         }

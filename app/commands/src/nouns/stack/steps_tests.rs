@@ -157,5 +157,5 @@ fn an_external_secret_that_no_service_uses_need_not_exist() {
 fn a_secret_is_not_pruned_while_an_update_takes_it_away() {
     let (services, secrets) = deployed(&stack(TEXT));
     let (steps, _) = steps_and_problems("services: {web: {image: x}}", &services, &secrets, true);
-    assert_eq!(steps.last(), Some(&Step::DeferSecretRemoval("shop_db".into())));
+    assert_eq!(steps.last(), Some(&Step::KeepSecret("shop_db".into(), STILL_IN_USE_REASON)));
 }
