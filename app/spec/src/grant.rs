@@ -10,6 +10,7 @@ use wardroom_api::v1::{self, OnChange};
 use wardroom_engine::settings::signal_name;
 use wardroom_report::Report;
 
+use crate::compose::file_mode::is_plausible;
 use crate::{csv_option, did_you_mean};
 
 /// The maximum number of secrets and configs of one service. The managers enforce the same limit.
@@ -188,7 +189,12 @@ fn parse_owner_id(key: &str, value: &str) -> Result<u32, Report> {
 }
 
 /// Parses the permissions of a file. A number without a prefix is octal, so `0400`, `0o400` and `400` are equal.
+/// It is decimal, as in Docker, if only that makes sense: `docker service inspect` prints 0400 as 256.
 fn parse_mode(value: &str) -> Result<u32, Report> {
+    let plausible = |radix| u32::from_str_radix(value, radix).ok().filter(|&mode| mode <= 0o777 && is_plausible(mode));
+    if let (false, None, Some(decimal)) = (value.starts_with(['0', '+']), plausible(8), plausible(10)) {
+        return Ok(decimal);
+    }
     let lowercase = value.to_ascii_lowercase();
     let (digits, radix) = match lowercase.split_at_checked(2) {
         Some(("0x", digits)) => (digits, 16),
@@ -267,12 +273,12 @@ mod tests {
     }
 
     #[test]
-    fn modes_are_octal_with_or_without_a_prefix() {
-        for text in ["0400", "0o400", "400", "0x100", "0b100000000"] {
+    fn modes_are_octal_unless_only_decimal_makes_sense() {
+        for text in ["0400", "0o400", "400", "0x100", "0b100000000", "256"] {
             assert_eq!(parse_mode(text).unwrap(), 0o400, "{text}");
         }
         assert_eq!(parse_mode("0").unwrap(), 0);
-        for text in ["", "rw", "+1", "0o", "4294967296", "01000", "288"] {
+        for text in ["", "rw", "+1", "0o", "4294967296", "01000", "0288", "999"] {
             assert!(parse_mode(text).is_err(), "{text}");
         }
     }

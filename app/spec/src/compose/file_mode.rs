@@ -59,7 +59,7 @@ fn parse_mode(text: &str, radix: u32, max_mode: u32) -> Option<u32> {
 
 /// Whether someone would choose this mode on purpose: the owner can read, and neither the group nor others have more
 /// permissions than the owner or can write without reading.
-fn is_plausible(mode: u32) -> bool {
+pub fn is_plausible(mode: u32) -> bool {
     const READ: u32 = 4;
     const WRITE: u32 = 2;
     let owner = (mode >> 6) & 7;
