@@ -87,6 +87,29 @@ fn values_are_found_where_they_do_not_belong() {
 }
 
 #[test]
+fn an_erased_password_that_returns_opens_its_leak_again() {
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
+    let url = |password: &str, host: &str| format!("postgres://app:{password}@{host}/shop").into_bytes();
+    let is_open = || line(manager, "secret exposure db@1").contains("it is also in");
+    manager.feed(&["secret", "create", "db", "-"], &url("Summer2024", "old")).ok();
+    manager.feed(&["secret", "rotate", "db", "-", "-y", "--erase-old"], &url("Winter2025", "old")).ok();
+    assert!(!is_open());
+
+    let rotation = manager.feed(&["secret", "rotate", "db", "-", "-y"], &url("Summer2024", "new"));
+    rotation.refused(0, &["has a password or key of db@1"]);
+    assert!(is_open());
+    begins(manager, "revoked-value/db");
+    manager.feed(&["secret", "rotate", "db", "-", "-y", "--erase-old"], &url("Spring2026", "new")).ok();
+    assert!(!is_open());
+    ends(manager, "revoked-value/db");
+
+    manager.feed(&["secret", "create", "app.json", "-"], br#"{"password": "Summer2024"}"#).ok();
+    assert!(is_open());
+    begins(manager, "revoked-value/app.json");
+}
+
+#[test]
 fn the_values_of_a_removed_operator_are_rotated_in_one_plan() {
     let dir = scratch();
     let manager = &cluster(dir.path(), 1)[0];
@@ -155,4 +178,9 @@ fn a_team_cannot_test_guesses_at_the_values_of_another() {
     let found = begins(manager, "exposed-value/config/shop_guesses");
     assert_eq!(found["what"], "config shop_guesses contains the value of shop.A");
     assert!(!line(manager, "status --all").contains("same-value/"));
+
+    manager.feed(&["secret", "create", "shop.guess", "-"], b"Wq4Jd8Ns27KxTb5v").ok();
+    line(manager, "secret revoke -y shop.guess");
+    manager.feed(&["secret", "create", "bank.B", "-"], b"Wq4Jd8Ns27KxTb5v").ok();
+    assert!(!line(manager, "secret exposure shop.guess").contains("bank.B"));
 }

@@ -58,6 +58,15 @@ impl ValueKeys {
         self.texts.is_empty()
     }
 
+    pub(crate) fn all_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.texts.iter().map(Vec::as_slice)
+    }
+
+    /// The keys that are no user name or id.
+    pub(crate) fn certain_keys(&self) -> impl Iterator<Item = &[u8]> {
+        self.all_keys().filter(|key| self.len() == 1 || is_surely_key(key) || self.named.contains(*key))
+    }
+
     /// Whether one of the keys looks random.
     pub(crate) fn has_token(&self) -> bool {
         self.texts.iter().any(|key| tokens_in(key).next().is_some())

@@ -1,5 +1,5 @@
 //! Finds values that are exposed: in a service's environment variable, in a config, in two environments at once, or
-//! still current after an operator who could read them was removed.
+//! current although they were revoked, or an operator who could read them was removed.
 //!
 //! Values are decrypted one at a time, and wiped immediately. Only short keyed hashes and keyed fingerprints of them
 //! are kept, and only during a check.
@@ -18,7 +18,7 @@ use wardroom_keys::SecretBytes;
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::ids::{SecretId, ServiceId};
 use wardroom_state::model::monitoring::{Finding, Severity};
-use wardroom_state::model::secret::{Secret, Template, is_sensitive};
+use wardroom_state::model::secret::{Secret, SharedValue, Template, is_sensitive};
 use wardroom_state::model::service::Service;
 use wardroom_state::model::team::Teams;
 use wardroom_state::validate::{CONFIG_PREFIX, SOURCE_PREFIX};
@@ -30,10 +30,12 @@ use wardroom_view::{copies, environments};
 use super::activity::new_finding;
 use crate::context::Context;
 use crate::replica::{discard_queued, next_change};
+use crate::value_keys::ValueKeys;
 use crate::{secret_values, wire};
 
 /// The kinds of problem that are found by examining the secrets' values.
-pub(super) const CHECKS: [Check; 3] = [Check::ExposedValue, Check::SameValue, Check::FormerOperator];
+pub(super) const CHECKS: [Check; 4] =
+    [Check::ExposedValue, Check::RevokedValue, Check::SameValue, Check::FormerOperator];
 /// How long to pause after a search, for each secret and each KiB of configs that it covered. This is several hundred
 /// times as long as searching them takes, so that the search uses little of the leader's CPU time.
 const PAUSE_PER_UNIT: Duration = Duration::from_millis(6);
@@ -80,6 +82,7 @@ struct SearchInput {
     secrets: Objects<SecretId, Secret>,
     services: Objects<ServiceId, Service>,
     configs: Vec<Secret>,
+    shared_values: BTreeMap<SecretId, BTreeSet<SharedValue>>,
     teams: Teams,
     /// The names of the operators who were removed from the cluster, and have not been added again since.
     removed_operator_names: BTreeSet<String>,
@@ -120,6 +123,7 @@ impl SearchInput {
             secrets: state.secrets().clone(),
             services: state.services().clone(),
             configs: state.secrets_with_prefix(CONFIG_PREFIX).cloned().collect(),
+            shared_values: state.all_shared_values().clone(),
             teams: state.teams().clone(),
             removed_operator_names,
             former_operators,
@@ -139,6 +143,7 @@ impl SearchInput {
         let value_index = self.index_values(context).await;
         let mut findings = self.find_exposed_values(context, &value_index).await;
         findings.extend(value_index.environment_secrets_by_value.into_values().filter_map(same_value_finding));
+        findings.extend(self.find_revoked_values(context));
         // `readable_counts` says, for each removed operator, how many current values that operator could read.
         for (name, readable_values) in self.removed_operator_names.iter().zip(value_index.readable_counts) {
             if readable_values > 0 {
@@ -146,6 +151,22 @@ impl SearchInput {
             }
         }
         findings
+    }
+
+    /// Finds the secrets whose current value has a key of a version that was revoked or erased.
+    fn find_revoked_values(&self, context: &Context) -> impl Iterator<Item = Finding> {
+        let all = self.shared_values.iter().flat_map(|(id, values)| values.iter().map(move |shared| (id, shared)));
+        let findings = all.filter_map(|(id, shared)| {
+            let (erased, secret) = (self.secrets.get(id)?, self.secrets.get(&shared.other_secret)?);
+            let has_key = || current_value(context, secret).is_some_and(|value| !ValueKeys::of(&value).is_empty());
+            let is_back = erased.versions.get(&shared.version)?.encrypted.is_none()
+                && secret.current == Some(shared.other_version)
+                && self.teams.owner(&erased.name) == self.teams.owner(&secret.name)
+                && is_sensitive(&secret.labels)
+                && (secret.id == erased.id || has_key());
+            is_back.then(|| (&secret.id, revoked_value_finding(secret, erased, shared.version)))
+        });
+        BTreeMap::from_iter(findings).into_values()
     }
 
     /// Searches the services' environment variables and the configs for the values of secrets.
@@ -338,6 +359,15 @@ fn exposed_value_finding(object: &str, location: &str, secrets: &[&Secret]) -> O
     let command = format!("wardroom secret rotate {}", first_secret.name);
     let finding = new_finding(Severity::Warning, Check::ExposedValue.finding_name(object), what, why, command);
     Some(with_secrets(finding, secrets))
+}
+
+fn revoked_value_finding(secret: &Secret, erased: &Secret, version: u32) -> Finding {
+    let origin = format!("{}@{version}", erased.name);
+    let what = format!("{} has a password or key of {origin}, which was revoked or erased", secret.name);
+    let why = format!("it may have leaked, or no longer work; give {} a value with new keys", secret.name);
+    let name = Check::RevokedValue.finding_name(&secret.name);
+    let finding = new_finding(Severity::Warning, name, what, why, format!("wardroom secret exposure {origin}"));
+    with_secrets(finding, &[secret, erased])
 }
 
 /// Builds a finding if `secrets`, which all have the same value, belong to more than one environment.

@@ -99,7 +99,7 @@ pub(super) async fn uses_of_keys_in(context: &Context, id: &SecretId, version: u
     uses
 }
 
-fn value_of(context: &Context, id: &SecretId, version: u32) -> Option<SecretBytes> {
+pub(super) fn value_of(context: &Context, id: &SecretId, version: u32) -> Option<SecretBytes> {
     let stored = context.replica.read(|state| state.version(id, version).cloned())?;
     identities::decrypt_version(context, id, &stored)
 }

@@ -15,6 +15,7 @@ use wardroom_state::{Feature, State};
 
 use crate::context::Context;
 use crate::secret_values;
+use crate::sources::erased_keys;
 use crate::sources::requests::{SourcePath, database_path, issuing_source_path};
 use crate::value_keys::trim_value;
 
@@ -86,6 +87,11 @@ pub(crate) fn rotation_with_tracking(context: &Context, new: &NewValue<'_>, rota
         commands.push(command);
     }
     commands.extend(track_new_value(context, new, from.as_deref(), has_hook));
+    let next = context.replica.read(|state| {
+        let secret = state.secrets().get(new.secret)?;
+        Some((secret.name.clone(), state.next_version(secret).ok()?.0))
+    });
+    commands.extend(next.map_or_default(|(name, number)| erased_keys::note_return(context, &name, number, new)));
     commands
 }
 

@@ -7,7 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::model::credential::{CredentialKey, DatabaseCheck, Identity, Use};
 use crate::model::ids::{SecretId, VersionId};
-use crate::model::secret::{SharedSetting, SharedValue};
+use crate::model::secret::{ErasedKey, SharedSetting, SharedValue};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum CredentialChange {
@@ -52,6 +52,8 @@ pub enum CredentialChange {
     NoteShared { secret: SecretId, values: Vec<SharedValue> },
     /// Records that settings of services contain values of this secret.
     NoteSettings { secret: SecretId, settings: Vec<SharedSetting> },
+    /// Remembers the keys of versions that are about to be erased.
+    NoteErased { secret: SecretId, keys: Vec<ErasedKey> },
 }
 
 impl CredentialChange {
@@ -66,7 +68,8 @@ impl CredentialChange {
             | Self::NoteCheck { .. }
             | Self::NoteRetired { .. }
             | Self::NoteShared { .. }
-            | Self::NoteSettings { .. } => 9,
+            | Self::NoteSettings { .. }
+            | Self::NoteErased { .. } => 9,
             _ => 8,
         }
     }

@@ -1,10 +1,10 @@
 //! Finds the records of credentials, and the values that must not be used again.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::credential::{AccountNotes, Credential, CredentialKey, DatabaseCheck, Identity, Kind, Stage};
 use crate::model::ids::SecretId;
-use crate::model::secret::{Secret, SharedSetting, SharedValue};
+use crate::model::secret::{ErasedKey, Secret, SharedSetting, SharedValue};
 use crate::refusal::Refusal;
 use crate::store::State;
 
@@ -69,6 +69,14 @@ impl State {
 
     pub fn shared_values(&self, secret: &SecretId) -> impl Iterator<Item = &SharedValue> {
         self.secrets.shared_values.get(secret).into_iter().flatten()
+    }
+
+    pub fn all_shared_values(&self) -> &BTreeMap<SecretId, BTreeSet<SharedValue>> {
+        &self.secrets.shared_values
+    }
+
+    pub fn erased_keys(&self) -> &BTreeMap<SecretId, BTreeSet<ErasedKey>> {
+        &self.secrets.erased_keys
     }
 
     /// The settings of services that are known to contain an old value of the secret, each with that version.

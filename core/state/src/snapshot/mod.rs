@@ -36,6 +36,7 @@ macro_rules! for_each_stored_field {
                 all: secrets, value_expiries, same_values, rotations, erase_old, rotate_hours, retire_hooks,
                 credentials, removed_with_credentials, file_records, reads, unconfirmed_copies, memory_copies,
                 retire_after, account_notes, database_checks, retired_keys, shared_values, shared_settings,
+                erased_keys,
             },
             services: ServiceData { all: services, tasks, syncing, revoked_grants, networks },
             nodes: NodeData { all: nodes, info: node_info, runners: runner_nodes, retired_raft_ids, suspect_machines },
@@ -56,7 +57,7 @@ macro_rules! for_each_stored_field {
             7: suspect_machines history retire_hooks;
             8: credentials removed_with_credentials restore_confirmed_at_ms rotate_hours same_values syncing;
             9: memory_copies retire_after account_notes database_checks retired_keys shared_values revoked_grants
-                shared_settings;
+                shared_settings erased_keys;
         );
     };
     (@rows $format:ident, $field:ident, $action:expr, $($first_format:literal: $($name:ident)+;)+) => {

@@ -187,6 +187,7 @@ pub(crate) fn hash_all_entries(state: &State) -> SetHash {
     hash_all(&mut hash, RETIRED_KEYS, &state.secrets.retired_keys);
     hash_all(&mut hash, SHARED_VALUES, &state.secrets.shared_values);
     hash_all(&mut hash, SHARED_SETTINGS, &state.secrets.shared_settings);
+    hash_all(&mut hash, ERASED_KEYS, &state.secrets.erased_keys);
     hash_field(&mut hash, RESTORE_CONFIRMED, &state.restore_confirmed_at_ms, IndexChange::Add);
     hash_all(&mut hash, ERASE_OLD, state.secrets.erase_old.iter().map(|rotation| (rotation, &())));
     hash
@@ -236,6 +237,7 @@ pub(crate) const DATABASE_CHECKS: &str = "database_checks";
 pub(crate) const RETIRED_KEYS: &str = "retired_keys";
 pub(crate) const SHARED_VALUES: &str = "shared_values";
 pub(crate) const SHARED_SETTINGS: &str = "shared_settings";
+pub(crate) const ERASED_KEYS: &str = "erased_keys";
 pub(crate) const SAME_VALUES: &str = "same_values";
 pub(crate) const RESTORE_CONFIRMED: &str = "restore_confirmed";
 pub(crate) const MONITORING: &str = "monitoring";

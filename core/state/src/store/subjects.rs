@@ -13,7 +13,7 @@ use crate::model::node::{Node, Tombstone};
 use crate::model::operator::Operator;
 use crate::model::rotation::Rotation;
 use crate::model::runner::Runner;
-use crate::model::secret::{RetireHook, Secret, SharedSetting, SharedValue, ValueExpiry};
+use crate::model::secret::{ErasedKey, RetireHook, Secret, SharedSetting, SharedValue, ValueExpiry};
 use crate::model::service::{RevokedGrants, Service};
 use crate::model::task::Task;
 use crate::model::team::Teams;
@@ -47,6 +47,7 @@ pub(crate) struct SecretData {
     pub(crate) retired_keys: BTreeMap<[u8; 32], i64>,
     pub(crate) shared_values: BTreeMap<SecretId, BTreeSet<SharedValue>>,
     pub(crate) shared_settings: BTreeMap<SecretId, BTreeSet<SharedSetting>>,
+    pub(crate) erased_keys: BTreeMap<SecretId, BTreeSet<ErasedKey>>,
     /// The removed secrets whose database accounts or keys have yet to be withdrawn, each with the time of its removal.
     ///
     /// Clients receive those credentials as part of the cluster object, since the secret no longer exists.

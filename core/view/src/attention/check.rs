@@ -158,6 +158,7 @@ checks! {
     OutsideHours "outside-hours" Leader "there is no activity outside the configured hours";
     OutsideNetworks "outside-networks" Leader "there is no activity from outside the configured networks";
     ExposedValue "exposed-value" Leader "no password or key was found in a service variable or a config";
+    RevokedValue "revoked-value" Leader "no current value is known to have a revoked password or key";
     SameValue "same-value" Leader "no two environments share a password or key";
     Mount "mount" Wardroom "no service mounts wardroom's admin sockets or files";
     FormerOperator "former-operator" Leader "no removed operator had access to a current value";

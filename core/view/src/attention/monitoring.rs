@@ -41,7 +41,7 @@ fn add_leader_finding(view: &ClusterView, recorded: &v1::Finding, findings: &mut
 
     let about = match check {
         Check::FormerOperator => About::Operators,
-        Check::ExposedValue | Check::SameValue => match recorded.secret_ids.first() {
+        Check::ExposedValue | Check::RevokedValue | Check::SameValue => match recorded.secret_ids.first() {
             Some(secret_id) if view.secrets.contains_key(secret_id) => About::Secret(secret_id.clone()),
             _ => About::ALL_SECRETS,
         },

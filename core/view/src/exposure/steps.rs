@@ -459,6 +459,7 @@ fn settings_step(secret: &Secret, leak: &Exposure) -> Option<Step> {
 fn other_secrets_step(view: &ClusterView, secret: &Secret, leak: &Exposure) -> Option<Step> {
     let shared = secret.shared_values.iter().filter(|shared| leak.versions.contains(&shared.version));
     let others: BTreeSet<String> = shared
+        .filter(|shared| shared.other_secret_id != secret.id || !leak.versions.contains(&shared.other_version))
         .filter_map(|shared| {
             let Some(other) = view.secrets.get(&shared.other_secret_id) else {
                 // Its programs outlive a removed secret.

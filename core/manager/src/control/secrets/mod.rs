@@ -32,7 +32,7 @@ use crate::control::operator_limits;
 use crate::hooks::SourceReply;
 use crate::secret_values::{check_template, decrypt, encrypt, set_expiry_command};
 use crate::sources::identities::{self, NewValue};
-use crate::sources::{accounts, equal_values};
+use crate::sources::{accounts, equal_values, erased_keys};
 use crate::wire::error::Failure;
 use crate::wire::legacy::NeedsUpgrade;
 use crate::wire::value_origin::ValueOrigin;
@@ -80,7 +80,8 @@ pub(crate) async fn create(call: Call, mut request: v1::CreateSecretRequest) -> 
     // If the value is a database account or a provider's key, record that, so that it can be withdrawn later.
     let has_retire_hook = !request.retire_hook.is_empty();
     let first_value = NewValue { secret: &id, version: &version.id, bytes: &value };
-    let tracking_commands = identities::track_new_value(&call, &first_value, creating_source, has_retire_hook);
+    let mut tracking_commands = identities::track_new_value(&call, &first_value, creating_source, has_retire_hook);
+    tracking_commands.extend(erased_keys::note_return(&call, &request.name, 1, &first_value));
     // Wipe the value before waiting for a quorum.
     drop(value);
 

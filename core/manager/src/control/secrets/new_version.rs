@@ -203,8 +203,9 @@ fn plan_rotation(
         _ => None,
     };
     let now_ms = call.now_ms();
-    let shared_value_warnings =
+    let mut shared_value_warnings =
         shared_values::warnings(call, id, &shared_current_value(call, id, request), "keeps working until that changes");
+    shared_value_warnings.extend(value.map_or_default(|value| shared_values::return_warnings(call, id, &value.bytes)));
 
     call.make_plan(&request.plan_basis, |state, health| {
         let secret = state.find_secret(id.as_str())?;

@@ -1,20 +1,23 @@
 //! Finds the other secrets and the settings that have a value which an operator is about to replace or destroy.
 
+use wardroom_api::ValueCheck;
 use wardroom_keys::SecretBytes;
 use wardroom_state::Feature;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::{Secret, SharedSetting, SharedValue, is_sensitive};
+use wardroom_state::model::secret::{ErasedKey, Secret, SharedSetting, SharedValue, is_sensitive};
 use wardroom_state::validate::CONFIG_PREFIX;
 
 use crate::auth::member::Member;
 use crate::control::call::Call;
-use crate::sources::equal_values;
+use crate::sources::{equal_values, erased_keys, identities};
 
 /// Where else the values of a secret are.
 pub(super) struct Elsewhere {
     values: Vec<SharedValue>,
     settings: Vec<SharedSetting>,
+    /// For finding them in later values.
+    keys: Vec<ErasedKey>,
 }
 
 impl Elsewhere {
@@ -54,7 +57,8 @@ pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool
                 .retain(|shared| state.services().get(&shared.service).is_some_and(|own| member.owns(&own.spec.name)));
         }
     });
-    Elsewhere { values, settings }
+    let keys = selected().flat_map(|version| erased_keys::of_version(call, id, version)).collect();
+    Elsewhere { values, settings, keys }
 }
 
 /// The warnings for a plan. `effect` says what happens if the value is a credential.
@@ -82,9 +86,31 @@ pub(super) fn warnings(call: &Call, id: &SecretId, found: &Elsewhere, effect: &s
     })
 }
 
+/// The warnings for a new value that has an erased key. A value that the secret has had itself gets another warning.
+pub(super) fn return_warnings(call: &Call, id: &SecretId, value: &SecretBytes) -> Vec<String> {
+    let name = call.replica.read(|state| state.secret_name(id).to_owned());
+    let (found, equal) = (erased_keys::found_in(call, &name, value), identities::fingerprint_variants(call, id, value));
+    call.replica.read(|state| {
+        let member = Member::for_caller(state, &call.caller);
+        let warnings = found.iter().filter_map(|(secret, number)| {
+            let (name, version) = (state.secret_name(secret), state.version(secret, *number)?);
+            let is_visible = member.as_ref().is_none_or(|member| member.owns(name));
+            (is_visible && version.encrypted.is_none() && !equal.contains(&version.fingerprint)).then(|| {
+                let problem = format!("has a password or key of {name}@{number}, which was revoked or erased");
+                ValueCheck::Problem(&problem).to_string()
+            })
+        });
+        warnings.collect()
+    })
+}
+
 /// The commands that keep the leak report open while the value is in those places.
-pub(super) fn record_commands(call: &Call, id: &SecretId, Elsewhere { values, settings }: Elsewhere) -> Vec<Command> {
+pub(super) fn record_commands(call: &Call, id: &SecretId, found: Elsewhere) -> Vec<Command> {
+    let Elsewhere { values, settings, keys } = found;
     let mut changes = Vec::new();
+    if !keys.is_empty() {
+        changes.push(CredentialChange::NoteErased { secret: id.clone(), keys });
+    }
     if !values.is_empty() {
         changes.push(CredentialChange::NoteShared { secret: id.clone(), values });
     }

@@ -9,10 +9,10 @@ use crate::apply::transaction::Transaction;
 use crate::event::ObjectKey;
 use crate::model::credential::{AccountNotes, CredentialKey, DatabaseCheck};
 use crate::model::ids::{SecretId, ServiceId};
-use crate::model::secret::{SharedSetting, SharedValue};
+use crate::model::secret::{ErasedKey, SharedSetting, SharedValue};
 use crate::refusal::Refusal;
 use crate::store::indexes::{
-    ACCOUNT_NOTES, DATABASE_CHECKS, RETIRE_AFTER, RETIRED_KEYS, SHARED_SETTINGS, SHARED_VALUES,
+    ACCOUNT_NOTES, DATABASE_CHECKS, ERASED_KEYS, RETIRE_AFTER, RETIRED_KEYS, SHARED_SETTINGS, SHARED_VALUES,
 };
 
 /// How many retired keys are remembered. Beyond that, the oldest is forgotten.
@@ -75,12 +75,20 @@ pub(super) fn remember_retired_key(transaction: &mut Transaction<'_>, fingerprin
     transaction.set_map_entry(RETIRED_KEYS, |state| &mut state.secrets.retired_keys, fingerprint, Some(now_ms));
 }
 
-pub(super) fn add_shared(transaction: &mut Transaction<'_>, id: &SecretId, new: &[SharedValue]) -> Result<(), Refusal> {
-    let versions = &transaction.state.require(id)?.versions;
+/// Does nothing if the secret was removed meanwhile, because that must not refuse the new value of another one.
+pub(super) fn add_shared(transaction: &mut Transaction<'_>, id: &SecretId, new: &[SharedValue]) {
+    let Some(versions) = transaction.state.secrets().get(id).map(|secret| &secret.versions) else { return };
     let all = transaction.state.shared_values(id).chain(new);
     let listed = all.filter(|shared| versions.contains_key(&shared.version)).cloned().collect();
     transaction.set_map_entry(SHARED_VALUES, |state| &mut state.secrets.shared_values, id, Some(listed));
     transaction.emit_change(ObjectKey::Secret(id.clone()));
+}
+
+pub(super) fn add_erased(transaction: &mut Transaction<'_>, id: &SecretId, new: &[ErasedKey]) -> Result<(), Refusal> {
+    let versions = &transaction.state.require(id)?.versions;
+    let all = transaction.state.secrets.erased_keys.get(id).into_iter().flatten().chain(new);
+    let listed = all.filter(|key| versions.contains_key(&key.version)).cloned().collect();
+    transaction.set_map_entry(ERASED_KEYS, |state| &mut state.secrets.erased_keys, id, Some(listed));
     Ok(())
 }
 
@@ -113,5 +121,6 @@ pub(super) fn forget_secret(transaction: &mut Transaction<'_>, id: &SecretId) {
     transaction.set_map_entry(RETIRE_AFTER, |state| &mut state.secrets.retire_after, id, None);
     transaction.set_map_entry(SHARED_VALUES, |state| &mut state.secrets.shared_values, id, None);
     transaction.set_map_entry(SHARED_SETTINGS, |state| &mut state.secrets.shared_settings, id, None);
+    transaction.set_map_entry(ERASED_KEYS, |state| &mut state.secrets.erased_keys, id, None);
     transaction.set_map_entry(DATABASE_CHECKS, |state| &mut state.secrets.database_checks, id, None);
 }

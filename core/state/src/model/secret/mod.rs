@@ -242,13 +242,20 @@ pub struct RetireAttempt {
     pub error: String,
 }
 
-/// A version of another secret that had the same value as `version`, when that was revoked or told to be erased. Once
-/// the value is destroyed, the two can no longer be compared.
+/// Another version, of any secret, that has the value or a key of `version`, which was revoked or told to be erased.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct SharedValue {
     pub version: u32,
     pub other_secret: SecretId,
     pub other_version: u32,
+}
+
+/// A password or key of `version`, by which it is recognized in a new value after the version is destroyed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ErasedKey {
+    /// It is the same in all secrets.
+    pub fingerprint: [u8; 32],
+    pub version: u32,
 }
 
 /// A text in a service's spec that contained `version`, when that was to be revoked, erased or withdrawn.

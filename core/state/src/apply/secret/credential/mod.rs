@@ -75,11 +75,12 @@ pub(in crate::apply) fn apply(transaction: &mut Transaction<'_>, change: &Creden
         CredentialChange::NoteCheck { secret, check, expected } => {
             credential_notes::record_check(transaction, secret, check, *expected)?;
         }
-        CredentialChange::NoteShared { secret, values } => credential_notes::add_shared(transaction, secret, values)?,
+        CredentialChange::NoteShared { secret, values } => credential_notes::add_shared(transaction, secret, values),
         CredentialChange::NoteSettings { secret, settings } => {
             transaction.state.require(secret)?;
             credential_notes::add_settings(transaction, secret, settings);
         }
+        CredentialChange::NoteErased { secret, keys } => credential_notes::add_erased(transaction, secret, keys)?,
         CredentialChange::NoteRetired { fingerprint } => {
             credential_notes::remember_retired_key(transaction, fingerprint);
         }
