@@ -641,17 +641,20 @@ fn a_value_in_a_variable_or_an_argument_keeps_its_key_valid_and_its_leak_open() 
 }
 
 #[test]
-fn a_task_that_only_rereads_its_key_is_named() {
+fn a_task_is_restarted_although_it_rereads_its_key() {
     let demo = demo();
     let script =
         "import os, time\nwhile True: open(os.environ['WARDROOM_SECRETS_DIR'] + '/key').read(); time.sleep(0.1)";
-    if !installed_or_skip("a_task_that_only_rereads_its_key_is_named", "tools", &["/usr/bin/python3"]) {
+    if !installed_or_skip("a_task_is_restarted_although_it_rereads_its_key", "tools", &["/usr/bin/python3"]) {
         return;
     }
     let service = "service create --name web --update-monitor 1s --secret key -- /usr/bin/python3 -c";
     demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
-    demo.line("secret update --retire-after 1h key").ok();
-    rotate(&demo, "bravo").refused(0, &["warning: web reread the file without a restart"]);
+    let task = || demo.line("service ps -q --filter desired-state=running web").ok();
+    let first = task();
+    rotate(&demo, "bravo").ok();
+    assert_ne!(task(), first);
+    await_destroyed(&demo, 1);
 }
 
 #[test]

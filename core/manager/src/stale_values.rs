@@ -1,6 +1,6 @@
 //! Decides which running programs still use an old value, based on the version that they read last. With
 //! `on-change=auto`, a program gets the service's monitor time to read the new value, and then its task is replaced.
-//! For a credential, a read is not enough: the task is replaced unless its worker proves that the old one is unused.
+//! For a credential, a read is not enough, because a program may reread its file and keep a connection's settings.
 //!
 //! All decisions depend only on the reads that workers have reported, so a new leader makes the same decisions.
 
@@ -84,8 +84,7 @@ fn find_version_in_use(
     }
 }
 
-/// Returns whether the task's program may still use an old value of `file`, and so has to be replaced unless it reads
-/// the file again.
+/// Returns whether the task's program may still use an old value of `file`, and so has to be replaced.
 ///
 /// This applies only to files with `on-change=auto`. It also covers the templates that include the file's value.
 pub(crate) fn may_use_old_value(state: &State, service: &Service, task: &Task, file: &SecretFile) -> bool {
@@ -113,7 +112,7 @@ fn lacks_proof(state: &State, task: &Task, file: &SecretFile) -> bool {
             && key.version != file.version
             && state.has_working_credential(&key.secret, key.version)
             && value_of(key.version) != value_of(file.version)
-            && state.memory_copy(key).is_some()
+            && (state.memory_copy(key).is_some() || matches!(state.reading(key), Some(Reading::Read(_))))
     })
 }
 

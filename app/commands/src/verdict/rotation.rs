@@ -191,40 +191,8 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     }
     if !erases_old {
         note_working_credential(&mut verdict, view, rotation);
-        warn_of_tasks_that_only_reread(&mut verdict, view, rotation);
     }
     verdict
-}
-
-/// With `on-change=auto`, only the rotation shows which tasks reread the file instead of being restarted. That is a
-/// risk if the old value will stop working.
-fn warn_of_tasks_that_only_reread(verdict: &mut Verdict, view: &ClusterView, rotation: &v1::Rotation) {
-    let v1::Rotation { secret_id, from, to, .. } = rotation;
-    let mut withdrawals = view.secrets.get(secret_id).into_iter().flat_map(credentials::pending_withdrawals);
-    if !withdrawals.any(|credential| credential.version == *from) {
-        return;
-    }
-    let read_files = |version: u32| {
-        let files = view.file_records_of_secret(secret_id);
-        files.filter(move |file| file.version == version && file.reading() == v1::Reading::Read)
-    };
-    let new_readers: BTreeSet<&str> = read_files(*to).map(|file| file.task_id.as_str()).collect();
-    let services: BTreeSet<&str> = read_files(*from)
-        .filter(|file| new_readers.contains(file.task_id.as_str()))
-        .map(|file| wardroom_api::service_of(&file.task_name))
-        .collect();
-    let is_automatic = |grant: &v1::Grant| grant.secret_id == *secret_id && grant.on_change() == v1::OnChange::Auto;
-    let specs = services.into_iter().filter_map(|name| view.service_named(name)?.spec.as_ref());
-    let specs = specs.filter(|spec| spec.executor() != v1::Executor::Files && spec.grants.iter().any(is_automatic));
-    let names = Vec::from_iter(specs.map(|spec| spec.name.clone()));
-    if !names.is_empty() {
-        let text = format!(
-            "{} reread the file without a restart; if a process or thread there keeps v{from}, restart it, and grant \
-             the secret with on-change=restart",
-            copies::abbreviated_list(&names)
-        );
-        verdict.note(NoteLevel::Warning, text);
-    }
 }
 
 /// Adds a note if the database account or key that the rotation replaced still works. Otherwise a user who tries it

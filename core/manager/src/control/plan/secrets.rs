@@ -107,7 +107,7 @@ fn add_service_rotation(plan: &mut Plan, state: &State, service: &Service, secre
             auto_targets.push(grant.target.clone());
         }
     }
-    services::add_auto_restart_steps(plan, state, service, &service.spec, &auto_targets);
+    services::add_auto_restart_steps(plan, state, service, &service.spec, &auto_targets, Some(secret));
     if service.spec.grants.iter().any(|grant| grant.secret == secret.id && grant.pinned.is_none()) {
         outages::add_hook_step(plan, state, service, &service.spec, Some(&secret.id));
     }

@@ -7,6 +7,7 @@ use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_api::{Insertion, MAY_FAIL, WITHOUT_FILE};
 use wardroom_state::State;
 use wardroom_state::command::ServiceUpdate;
+use wardroom_state::model::secret::Secret;
 use wardroom_state::model::service::{
     Executor, Grant, Mode, OnChange, RollOrder, RollSettings, Service, ServiceSpec, UpdateState, UpdateStatus,
 };
@@ -197,7 +198,7 @@ impl<'a> SpecUpdate<'a> {
                 }
             }
         }
-        add_auto_restart_steps(plan, self.state, self.service, self.new_spec, &auto_targets);
+        add_auto_restart_steps(plan, self.state, self.service, self.new_spec, &auto_targets, None);
     }
 
     /// Counts the tasks that the update is certain to replace, including those that a paused update has not replaced
@@ -428,7 +429,10 @@ pub(super) fn add_auto_restart_steps(
     service: &Service,
     spec: &ServiceSpec,
     targets: &[String],
+    rotated: Option<&Secret>,
 ) {
+    let is_credential =
+        rotated.is_some_and(|secret| secret.current.is_some_and(|old| state.has_working_credential(&secret.id, old)));
     let can_restart_program = !spec.one_off && spec.run.executor != Executor::Files && !spec.run.executor.is_swarm();
     if targets.is_empty() || !can_restart_program || wire::runs_once(spec) {
         return;
@@ -443,11 +447,15 @@ pub(super) fn add_auto_restart_steps(
     }
 
     if !replaced_tasks.is_empty() {
+        let condition = if is_credential {
+            "to prove that the old credential is unused".to_owned()
+        } else {
+            let readers = if replaced_tasks.len() == 1 { "its program reads" } else { "their programs read" };
+            format!("unless {readers} the new version within {}", format_duration(spec.update.monitor_ms))
+        };
         let detail = format!(
-            "{} replaced unless {} the new version within {}, {}: {}",
+            "{} replaced {condition}, {}: {}",
             counted(replaced_tasks.len(), "task"),
-            if replaced_tasks.len() == 1 { "its program reads" } else { "their programs read" },
-            format_duration(spec.update.monitor_ms),
             describe_replacement_pace(&spec.update),
             abbreviate_list(&replaced_tasks)
         );
