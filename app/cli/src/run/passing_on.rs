@@ -54,7 +54,8 @@ fn leaves_containers(command: &[String]) -> bool {
 /// The programs that a command, or its inline script, starts.
 struct Invocation<'a> {
     programs: Vec<&'a str>,
-    has_redirection: bool,
+    /// With a redirection, or by editing a file in place.
+    writes_file: bool,
     has_variable_or_secret_path: bool,
 }
 
@@ -70,7 +71,9 @@ impl<'a> Invocation<'a> {
         };
         let has_variable_or_secret_path =
             command.iter().any(|word| word.contains('$') || word.contains("/run/secrets"));
-        Self { programs, has_redirection, has_variable_or_secret_path }
+        let mut words = command.iter().flat_map(|argument| argument.split_whitespace());
+        let writes_file = has_redirection || words.any(|word| word.starts_with("-i") || word.starts_with("--in"));
+        Self { programs, writes_file, has_variable_or_secret_path }
     }
 
     fn has_any(&self, wanted: &[&str]) -> bool {
@@ -81,7 +84,7 @@ impl<'a> Invocation<'a> {
     fn only_copies(&self, output: Output) -> bool {
         let is_tool = |program: &&str| PRINTERS.iter().chain(&COPIERS).chain(&BYSTANDERS).any(|tool| tool == program);
         let refers_to_value = self.has_variable_or_secret_path || self.has_any(&VARIABLE_READERS);
-        let is_output_kept = output == Output::Captured || self.has_redirection;
+        let is_output_kept = output == Output::Captured || self.writes_file;
         let is_kept = self.has_any(&COPIERS) || (self.has_any(&PRINTERS) && is_output_kept);
         self.programs.iter().all(is_tool) && refers_to_value && is_kept
     }
@@ -91,8 +94,16 @@ impl<'a> Invocation<'a> {
 fn programs_in(script: &str) -> Vec<&str> {
     // The lines after the one that starts a here-document are its text.
     let text_start = script.find("<<").and_then(|start| Some(start + script[start..].find('\n')?));
-    let commands =
-        script[..text_start.unwrap_or(script.len())].split([';', '|', '\n']).flat_map(|part| part.split("&&"));
+    let mut quote = None;
+    let is_separator = move |next: char| {
+        match quote {
+            Some(open) if open == next => quote = None,
+            None if matches!(next, '\'' | '"') => quote = Some(next),
+            _ => {}
+        }
+        quote.is_none() && matches!(next, ';' | '|' | '\n')
+    };
+    let commands = script[..text_start.unwrap_or(script.len())].split(is_separator).flat_map(|part| part.split("&&"));
     commands.filter_map(|command| program_of(command.split([' ', '\t', '<', '>']))).collect()
 }
 
@@ -142,6 +153,8 @@ mod tests {
             "envsubst <app.in >app.conf",
             "cat >app.conf <<EOF\nurl $DB\nEOF",
             "jq -n env.DB >app.json",
+            r#"sed -i "s|@URL@|$DB|" app.conf"#,
+            "sed -i 's;@URL@;'$DB';' app.conf",
         ] {
             assert!(passes_on(script, Output::Device), "{script}");
         }
