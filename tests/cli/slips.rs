@@ -100,6 +100,10 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
     demo.line("secret update --retire-off mail").ok();
     demo.line("secret create mail --generate 9").refused(7, &["secret rotate mail -`"]);
 
+    demo.feed(&["secret", "create", "line", "-"], b"Zq8vT2mB").ok();
+    demo.feed(&["secret", "rotate", "line", "-", "-y", "--erase-old"], b"Pk38dVn5\n").refused(7, &["add --trim"]);
+    demo.feed(&["secret", "rotate", "line", "-", "-y"], b"Pk38dVn5\n").refused(0, &["that the current one lacks"]);
+
     demo.feed(&["secret", "create", "tls", "-"], b"-----BEGIN PRIVATE KEY-----\nMIIEvQ").ok();
     let erase = ["secret", "rotate", "tls", "-", "--yes", "--erase-old"];
     demo.feed(&erase, b"only a certificate").refused(7, &["the old one must stay"]);

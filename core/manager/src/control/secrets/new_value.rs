@@ -16,7 +16,7 @@ use crate::control::plan::new_check;
 use crate::secret_values::{self, has_private_key};
 use crate::sources;
 use crate::sources::identities::{fingerprint_variants, key_fingerprint};
-use crate::value_keys::ValueKeys;
+use crate::value_keys::{ValueKeys, trim_value};
 use crate::wire::legacy;
 use crate::wire::value_origin::ValueOrigin;
 
@@ -98,6 +98,20 @@ pub(super) fn plan_checks(
         let problem = "may not work as a key and certificate, so the old one must stay for now; omit --erase-old";
         checks.push(new_check(CheckLevel::Blocked, ValueCheck::Problem(problem).to_string()));
     }
+    let trimmed = trim_value(new_value);
+    if is_bare_line(&current)
+        && is_bare_line(&trimmed)
+        && trimmed.len() != new_value.len()
+        && !current.equals(trimmed.expose())
+    {
+        let problem = "has a line ending, a byte order mark or an encoding that the current one lacks, and a program \
+                       may take that for a part of it; add --trim";
+        // Another system checks a supplied value, and then only the old one would work.
+        let is_final = erase_old && context.replica.read(|state| is_supplied(state, id));
+        let (level, more) =
+            if is_final { (CheckLevel::Blocked, ", or omit --erase-old") } else { (CheckLevel::Warn, "") };
+        checks.push(new_check(level, ValueCheck::Problem(&format!("{problem}{more}")).to_string()));
+    }
     // Two values have the same `key_fingerprint` if they are equal after trimming.
     if erase_old && current.len() != new_value.len() && key_fingerprint(context, id, &current) == trimmed_fingerprint {
         let problem = "differs from the current one only in what --trim removes, so the old value would not be gone; \
@@ -135,4 +149,14 @@ fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> 
 /// Whether the value is an encrypted key by itself. Beside a certificate, that is one of the certificate's problems.
 fn has_passphrase(value: &SecretBytes) -> bool {
     value.expose().starts_with(b"-----BEGIN ENCRYPTED ") && ForeignCertificate::from_value(value.expose()).is_none()
+}
+
+/// Whether the value is one line of plain text without a line ending. A parser of JSON would not mind one.
+fn is_bare_line(value: &SecretBytes) -> bool {
+    value.expose().iter().all(|byte| byte.is_ascii() && !byte.is_ascii_control()) && !value.expose().starts_with(b"{")
+}
+
+fn is_supplied(state: &State, id: &SecretId) -> bool {
+    let current = state.secrets().get(id).and_then(|secret| secret.versions.get(&secret.current?));
+    current.is_some_and(|version| ValueOrigin::of_version(&version.id) == ValueOrigin::Manual)
 }
