@@ -6,6 +6,7 @@ use std::process::{Command, Stdio};
 
 use harness::process::{CommandOutput, Demo};
 use harness::terminal::Terminal;
+use harness::until::until;
 
 use crate::binary;
 
@@ -168,16 +169,20 @@ fn a_value_in_place_of_a_name_or_a_file_is_not_printed() {
 }
 
 #[test]
-fn a_restart_without_a_revoked_file_is_announced_once() {
+fn only_an_operator_restarts_a_program_without_its_revoked_file() {
     const RISK: &str = "may ask for no password";
     let demo = Demo::empty(&binary());
     demo.line("secret create pw --generate 32").ok();
-    let service = "service create --name db --update-monitor 1s --secret pw -- sh -c";
-    let script = "cat $WARDROOM_SECRETS_DIR/pw >/dev/null; exec sleep 999";
+    let service = "service create --name db --update-monitor 1s --restart-delay 0s --secret pw -- sh -c";
+    let script = "cat $WARDROOM_SECRETS_DIR/pw >/dev/null; echo pid $$; exec sleep 999";
     demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
     assert!(demo.line("secret revoke pw --plan").ok().contains(RISK));
     demo.line("secret revoke pw --yes").refused(0, &[RISK]);
     assert!(demo.line("secret exposure pw").out.contains(RISK));
+    let logs = demo.line("service logs --raw db").ok();
+    assert!(Command::new("sh").args(["-c", &logs.replace("pid", "kill")]).status().unwrap().success());
+    until("the new task waits", || demo.line("status").out.contains("its file pw was revoked").then_some(()));
+    assert_eq!(demo.line("service logs --raw db").ok(), logs);
     demo.line("service update --force db").refused(0, &["db can fail without the revoked pw", RISK]);
     assert!(!demo.line("service update --force db").err.contains(RISK));
 }

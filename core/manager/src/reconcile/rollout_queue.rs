@@ -287,20 +287,29 @@ impl<'a> RolloutQueue<'a> {
         (version.state != VersionState::Failed).then_some(version)
     }
 
-    /// Whether every secret that is granted to the service has a version to deliver.
+    /// Whether a new task would get all the files that it needs.
     pub(crate) fn all_secrets_have_values(&self) -> bool {
-        self.secret_without_value().is_none()
+        self.describe_missing_value().is_none()
     }
 
-    /// The name of the first secret that is granted to the service, but has no version to deliver.
-    pub(crate) fn secret_without_value(&self) -> Option<&'a str> {
+    /// Names the first file that a new task would lack, and what to do about it.
+    pub(crate) fn describe_missing_value(&self) -> Option<String> {
         // A task that syncs secrets into a Docker Swarm must run even if a secret has no value, because it is this task
         // that removes a revoked value from the Swarm.
         if self.service.spec.run.executor.is_swarm() {
             return None;
         }
+        if let Some(target) = self.state.awaited_revoked_target(self.service) {
+            return Some(format!(
+                "its file {target} was revoked; grant another secret with target={target}, or start without it with \
+                 `service update --force`"
+            ));
+        }
         let grant = self.service.spec.grants.iter().find(|grant| self.version_for_new_task(grant).is_none())?;
-        Some(self.state.secret_name(&grant.secret))
+        let secret = self.state.secret_name(&grant.secret);
+        Some(format!(
+            "secret {secret} has no version to deliver; rotate it, or remove it from the service with --secret-rm"
+        ))
     }
 
     /// The time by which the task's program must have read the new versions of its secret files. If it has not, the

@@ -245,12 +245,7 @@ impl<'a> TaskChanges<'a, '_> {
 
     /// Sets the task's message to the reason why it has no node, if that reason has changed.
     fn record_why_pending(&mut self, queue: &RolloutQueue<'_>, task: &Task) {
-        let message = match queue.secret_without_value() {
-            Some(secret) => format!(
-                "secret {secret} has no version to deliver; rotate it, or remove it from the service with --secret-rm"
-            ),
-            None => self.placement.explain_no_node(queue.service),
-        };
+        let message = queue.describe_missing_value().unwrap_or_else(|| self.placement.explain_no_node(queue.service));
         if task.status.message != message {
             self.changes.push(TaskChange::Wait { task: task.id.clone(), message });
         }

@@ -1,5 +1,5 @@
 //! Remembers the files that revocations have taken from a service. A new grant gets their owner and mode, and until
-//! then the service's units stay stopped, also after a rollback, or on a machine that gets the task only later.
+//! then the service's units stay stopped and its new tasks wait, because a server may start without a password.
 
 use std::collections::BTreeMap;
 
@@ -7,8 +7,9 @@ use wardroom_records::task::ProgramHealth;
 
 use super::transaction::Transaction;
 use crate::encoding::Feature;
+use crate::model::file_record::Reading;
 use crate::model::ids::{SecretId, ServiceId, TaskId};
-use crate::model::service::{Executor, RevokedGrant, RevokedGrants, ServiceSpec};
+use crate::model::service::{Executor, Grant, RevokedGrant, RevokedGrants, Service, ServiceSpec};
 use crate::model::task::TaskStatus;
 use crate::store::State;
 use crate::store::indexes::REVOKED_GRANTS;
@@ -17,6 +18,19 @@ impl State {
     /// The grants that the service has lost to revocations and not got back, with their targets.
     pub fn revoked_grants(&self, service: &ServiceId) -> impl Iterator<Item = (&String, &RevokedGrant)> + use<'_> {
         self.services.revoked_grants.get(service).into_iter().flat_map(|grants| &grants.current)
+    }
+
+    /// Whether a live task of the service has read the secret, also inside a template.
+    pub fn is_read_by_task(&self, service: &ServiceId, secret: &SecretId) -> bool {
+        let tasks = self.tasks_of(service).filter(|task| task.is_live());
+        let mut files = tasks.flat_map(|task| self.file_records_of_task(&task.id));
+        files.any(|(key, _)| key.secret == *secret && matches!(self.reading(key), Some(Reading::Read(_))))
+    }
+
+    /// The revoked file that the service's new tasks wait for. The worker holds back the programs of a files service.
+    pub fn awaited_revoked_target(&self, service: &Service) -> Option<&str> {
+        let mut grants = self.revoked_grants(&service.id).filter(|_| service.spec.run.executor != Executor::Files);
+        grants.find(|(_, grant)| grant.is_needed && grant.was_read).map(|(target, _)| target.as_str())
     }
 
     /// The files that the service's programs still need, but lack with `spec` because of a revocation.
@@ -34,9 +48,11 @@ pub(super) fn note_revocation(transaction: &mut Transaction<'_>, id: &ServiceId,
     if !transaction.state.supports(Feature::REVOKED_GRANTS) {
         return;
     }
+    let was_read = transaction.state.is_read_by_task(id, secret);
     let lost_by = |spec: &ServiceSpec| -> BTreeMap<String, RevokedGrant> {
         let grants = spec.grants.iter().filter(|grant| grant.secret == *secret);
-        grants.map(|grant| (grant.target.clone(), RevokedGrant::from(grant))).collect()
+        let revoked = |&Grant { uid, gid, mode, .. }| RevokedGrant { uid, gid, mode, is_needed: true, was_read };
+        grants.map(|grant| (grant.target.clone(), revoked(grant))).collect()
     };
     let service = &transaction.state.services()[id];
     let (current, previous) = (lost_by(&service.spec), service.previous.as_ref().map(lost_by));

@@ -403,12 +403,8 @@ pub struct RevokedGrant {
     pub mode: u32,
     /// Until an operator runs a program without the file.
     pub is_needed: bool,
-}
-
-impl From<&Grant> for RevokedGrant {
-    fn from(&Grant { uid, gid, mode, .. }: &Grant) -> Self {
-        Self { uid, gid, mode, is_needed: true }
-    }
+    /// Whether the program of a task had read the file.
+    pub was_read: bool,
 }
 
 /// The revoked grants of a service's spec and of its previous spec, by target.

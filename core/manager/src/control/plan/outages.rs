@@ -109,6 +109,9 @@ pub(super) fn add_replacement_step(
     detail: String,
 ) {
     plan.add_step(PlanAction::Restart, service_subject(spec), detail);
+    if let Some(target) = state.awaited_revoked_target(service).filter(|_| *spec == service.spec) {
+        plan.add_check(CheckLevel::Warn, format!("{}{OUTAGE}its new tasks wait for the revoked {target}", spec.name));
+    }
     let running = serving_tasks(state, service).len();
     let publishes_ports = spec.run.ports.iter().any(|port| port.published != 0);
     if running == 0 || has_ready_node(state, spec) || (spec.update.order == RollOrder::StartFirst && !publishes_ports) {

@@ -2,10 +2,10 @@
 
 use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_api::{MAY_FAIL, OUTAGE, WITHOUT_FILE};
-use wardroom_state::State;
 use wardroom_state::model::secret::{Secret, Version, VersionState};
 use wardroom_state::model::service::{Executor, Service, ServiceSpec};
 use wardroom_state::refusal::Refusal;
+use wardroom_state::{Feature, State};
 
 use crate::control::plan::cluster::Managers;
 use crate::control::plan::outages::older_workers;
@@ -133,7 +133,13 @@ fn add_service_revocation(
             plan.add_check(CheckLevel::Warn, text);
         }
     } else if requested_version.is_none() && restarts_by_itself(&service.spec) && !has_warned_of_restarts(plan) {
-        plan.add_check(CheckLevel::Warn, format!("a task that restarts later has no file, and {WITHOUT_FILE}"));
+        if state.supports(Feature::REVOKED_GRANTS) && state.is_read_by_task(&service.id, &secret.id) {
+            let text =
+                format!("new tasks wait until you grant another secret or force an update, because {WITHOUT_FILE}");
+            plan.add_check(CheckLevel::Warn, text);
+        } else if !state.supports(Feature::REVOKED_GRANTS) {
+            plan.add_check(CheckLevel::Warn, format!("a task that restarts later has no file, and {WITHOUT_FILE}"));
+        }
     }
 
     for grant in service.spec.grants.iter().filter(|grant| grant.secret == secret.id) {
