@@ -86,11 +86,12 @@ impl<'a> RolloutQueue<'a> {
         slots.into_values().collect()
     }
 
-    /// Whether the replica that `task` belongs to was already failing at `at_ms`. That means that one of its tasks had
-    /// failed before, and none was running stably at that time.
+    /// Whether the replica that `task` belongs to was already failing at `at_ms`. That means that the last of its tasks
+    /// to end had failed, not because of a version that was rolled back, and that none was running stably at that time.
     pub(crate) fn was_slot_failing(&self, task: &Task, at_ms: i64) -> bool {
-        let mut earlier_failures = self.tasks().filter(|other| has_failed(other) && other.status.since_ms < at_ms);
-        if !earlier_failures.any(|other| is_same_slot(other, task)) {
+        let ended = self.tasks().filter(|other| other.status.state.is_final() && other.status.since_ms < at_ms);
+        let last = ended.filter(|other| is_same_slot(other, task)).max_by_key(|other| other.status.since_ms);
+        if last.is_none_or(|last| !has_failed(last) || has_failed_version(self.state, last)) {
             return false;
         }
         !self.tasks().any(|other| is_same_slot(other, task) && self.was_stable_at(other, at_ms))

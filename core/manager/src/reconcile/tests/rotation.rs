@@ -284,6 +284,28 @@ fn a_service_that_failed_before_the_rotation_ends_it_without_a_rollback() {
 }
 
 #[test]
+fn a_retry_is_rolled_back_although_the_task_has_only_just_started() {
+    let mut cluster = running(OnChange::Swap, 1);
+    cluster.update("web", |spec| spec.update.monitor_ms = 1_000);
+    cluster.settle_in_time();
+    for _ in 0..2 {
+        cluster.wait_ms(10);
+        let id = cluster.rotate("db");
+        cluster.settle();
+        cluster.wait_ms(10);
+        let task = cluster.live()[0].id.clone();
+        cluster.fail(&task);
+        cluster.settle_in_time();
+        assert_eq!((cluster.phase(&id), cluster.versions("db")), (RotationPhase::RolledBack, vec![1]));
+        // As when the daemon restarts.
+        cluster.wait_ms(10);
+        let task = cluster.live()[0].id.clone();
+        cluster.report(&task, TaskState::Shutdown);
+        cluster.settle();
+    }
+}
+
+#[test]
 fn a_service_whose_tasks_are_all_rejected_does_not_hold_up_a_rotation_forever() {
     let mut cluster = failing();
     let task = cluster.live()[0].id.clone();
