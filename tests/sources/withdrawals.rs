@@ -323,6 +323,7 @@ fn slips_with_a_database_source_are_named() {
     let create = |role: &str| demo.line(&format!("secret create {role} --from blog:{role} --max-age 30d"));
     create("app").refused(7, &["secret db already uses the accounts", "separate role"]);
     create("app_1").refused(7, &["secret db already uses the accounts"]);
+    demo.line("source test blog:app").refused(7, &["secret db already uses the accounts"]);
 
     server.sql("CREATE ROLE root SUPERUSER; CREATE ROLE shop ADMIN keeper; CREATE ROLE shop_2");
     demo.line("source test blog:root").refused(7, &["root is a superuser"]);

@@ -234,6 +234,27 @@ fn check_previous_accounts_are_unused(state: &State, secret: &Secret, now_ms: i6
 /// A secret uses the role if it takes its values from it, or still has a working account of it. Two secrets with the
 /// same role would replace or disable each other's accounts.
 fn check_role_is_free(state: &State, from: &str, except: Option<&SecretId>) -> Result<(), Failure> {
+    check_role_is_not_followed(state, from, except)?;
+    let role = from.split('#').next().unwrap_or_default();
+    for (key, credential) in state.credentials().filter(|(key, _)| Some(&key.secret) != except) {
+        if credential.works() && credential.identity.source_path().is_some_and(|path| is_same_role(path, from)) {
+            return Err(Failure::precondition(format!(
+                "an account of {role} from v{0} of secret {1} is not disabled yet; `wardroom secret exposure {1}@{0}` \
+                 shows why",
+                key.version, credential.secret_name
+            )));
+        }
+    }
+    Ok(())
+}
+
+/// Fails if `from` is a role that a secret uses under another path, so that no value can be created from it.
+pub(crate) fn check_tested_role(state: &State, from: &str) -> Result<(), Failure> {
+    let mut paths = state.scheduled_secrets().filter_map(issuing_source_path);
+    if paths.any(|path| is_same_role(path, from)) { Ok(()) } else { check_role_is_not_followed(state, from, None) }
+}
+
+fn check_role_is_not_followed(state: &State, from: &str, except: Option<&SecretId>) -> Result<(), Failure> {
     let role = from.split('#').next().unwrap_or_default();
     // A role belongs to the server, so the sources for two of its databases share it.
     let role_on_server = |path: &str| {
@@ -258,16 +279,6 @@ fn check_role_is_free(state: &State, from: &str, except: Option<&SecretId>) -> R
             return Err(Failure::precondition(format!(
                 "secret {} already uses the accounts of that role on this server; use a separate role for this secret",
                 secret.name
-            )));
-        }
-    }
-
-    for (key, credential) in state.credentials().filter(|(key, _)| Some(&key.secret) != except) {
-        if credential.works() && credential.identity.source_path().is_some_and(|path| is_same_role(path, from)) {
-            return Err(Failure::precondition(format!(
-                "an account of {role} from v{0} of secret {1} is not disabled yet; `wardroom secret exposure {1}@{0}` \
-                 shows why",
-                key.version, credential.secret_name
             )));
         }
     }

@@ -313,7 +313,7 @@ pub(crate) fn key_fingerprint(context: &Context, id: &SecretId, value: &SecretBy
 }
 
 /// The names of the two accounts of the database role `from`, or `None` if `from` is not a database role.
-pub(super) fn account_names(context: &Context, from: &str) -> Option<[String; 2]> {
+pub(crate) fn account_names(context: &Context, from: &str) -> Option<[String; 2]> {
     let source = SourcePath::resolve(context, from).ok()?;
     context.hooks.accounts(&source.definition, source.path)
 }

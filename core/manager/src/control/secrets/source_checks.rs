@@ -16,7 +16,7 @@ use wardroom_view::credentials;
 use crate::auth::member::Member;
 use crate::control::call::Call;
 use crate::hooks::SourceOperation;
-use crate::sources::{SourcePath, accounts, database_checks, database_path};
+use crate::sources::{SourcePath, accounts, database_checks, database_path, identities};
 use crate::wire;
 use crate::wire::error::Failure;
 use crate::wire::legacy::NeedsUpgrade;
@@ -52,6 +52,9 @@ pub(crate) async fn test(call: Call, mut request: v1::TestSourceRequest) -> Resu
     let is_member = call.replica.read(|state| Member::for_caller(state, &call.caller).is_some());
     if request.definition.is_none() && (has_path || !is_member) {
         database_checks::test(&call, &request.from).await?;
+        if identities::account_names(&call, &request.from).is_some() {
+            call.replica.read(|state| accounts::check_tested_role(state, &request.from))?;
+        }
     }
 
     // If the value is a JSON object, the response has the names of its fields. `RawValue` avoids copying their values.
