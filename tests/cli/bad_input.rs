@@ -183,8 +183,14 @@ fn only_an_operator_restarts_a_program_without_its_revoked_file() {
     assert!(Command::new("sh").args(["-c", &logs.replace("pid", "kill")]).status().unwrap().success());
     until("the new task waits", || demo.line("status").out.contains("its file pw was revoked").then_some(()));
     assert_eq!(demo.line("service logs --raw db").ok(), logs);
-    demo.line("service update --force db").refused(0, &["db can fail without the revoked pw", RISK]);
+    demo.line("service update --force db").refused(0, &["db can fail without the file pw", RISK]);
     assert!(!demo.line("service update --force db").err.contains(RISK));
+
+    demo.line("secret create next --generate 32").ok();
+    demo.line("service update --force --secret-add source=next,target=pw db").ok();
+    for option in ["--secret-rm next", "--force"] {
+        demo.line(&format!("service update {option} db")).refused(0, &[RISK]);
+    }
 }
 
 #[test]

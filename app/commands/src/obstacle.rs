@@ -1,6 +1,7 @@
 //! Builds the hint for a command that failed because an object already exists, is missing or is in use. We call such a
 //! cause an obstacle. A hint never suggests a command that destroys more than the failed command would have.
 
+use wardroom_api::WITHOUT_FILE;
 use wardroom_api::{Condition, ObjectKind, Obstacle};
 use wardroom_report::Report;
 use wardroom_spec::did_you_mean;
@@ -181,7 +182,7 @@ fn list_versions_hint(kind: ObjectKind, name: &str) -> String {
 fn in_use_hint(kind: ObjectKind, name: &str, users: &[String]) -> String {
     let commands: Vec<String> = users.iter().take(USERS_MAX).map(|user| release_command(kind, name, user)).collect();
     let others = if users.len() > USERS_MAX { ", and the same for the others" } else { "" };
-    let effect = if kind == ObjectKind::Secret { "; a program or template that needs the file then fails" } else { "" };
+    let effect = if kind == ObjectKind::Secret { format!("; {WITHOUT_FILE}") } else { String::new() };
     format!("first run {}{others}{effect}", commands.join(" and "))
 }
 

@@ -308,7 +308,7 @@ impl<'a> RolloutQueue<'a> {
         let grant = self.service.spec.grants.iter().find(|grant| self.version_for_new_task(grant).is_none())?;
         let secret = self.state.secret_name(&grant.secret);
         Some(format!(
-            "secret {secret} has no version to deliver; rotate it, or remove it from the service with --secret-rm"
+            "secret {secret} has no version to deliver; rotate it, or use --secret-rm if the service does not need it"
         ))
     }
 

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::host_files::{CONTAINER, short_unit_name};
 use wardroom_api::v1::{Executor, FileRecord, Service, ServiceSpec, Task, TaskState};
-use wardroom_api::{ClusterView, service_of};
+use wardroom_api::{ClusterView, WITHOUT_FILE, service_of};
 
 use super::{About, Check, Findings, Severity};
 use crate::copies::reads;
@@ -60,6 +60,8 @@ pub(super) fn add_findings(
             Cause::Rotated => format!("service {name} still uses an earlier value of {secret}"),
         };
         let when = if cause == Cause::Rotated { "before the rotation, but not since" } else { "earlier" };
+        let fix_without_grant =
+            format!("; restart its tasks only if they do not need the file, because {WITHOUT_FILE}");
         let (fix, command) = match spec.executor() {
             Executor::Files => ("", reads::reread_command(spec, secret)),
             // A new task would wait for a value, so a restart would stop the service.
@@ -71,6 +73,7 @@ pub(super) fn add_findings(
                 "; if it has rejected the new value, roll the secret back, and otherwise restart its tasks",
                 format!("wardroom service logs {name}"),
             ),
+            _ if cause == Cause::GrantRemoved => (fix_without_grant.as_str(), reads::reread_command(spec, secret)),
             _ => ("; restart its tasks", reads::reread_command(spec, secret)),
         };
         let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}"));
@@ -134,7 +137,7 @@ pub(super) fn report_programs_without_task(view: &ClusterView, findings: &mut Fi
     for ((service, secret_id), programs) in programs {
         let (programs, name) = (Vec::from_iter(programs).join("; "), secret_name(view, secret_id));
         let (suffix, value, why) = if has_current_value(view, secret_id) {
-            ("no-task", "an earlier", "its task has ended; stop it, or give this machine the secret again")
+            ("no-task", "an earlier", "its task has ended; stop it, or restart it with the current value")
         } else {
             ("revoked", "a revoked", "the file is erased; if the program uses the secret, stop it")
         };

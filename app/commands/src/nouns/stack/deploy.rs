@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde_json::{Value, json};
-use wardroom_api::v1;
+use wardroom_api::{WITHOUT_FILE, v1};
 use wardroom_docker::earlier_values::{DEPLOYED_LABEL, last_deployed_version};
 use wardroom_report::Report;
 use wardroom_spec::compose::Stack;
@@ -392,6 +392,9 @@ impl Deployment<'_> {
             ..update_request(spec, id, expected_version)
         };
         let response = session.call(message).await.map_err(failed_to("update service", &spec.name))?;
+        for warning in response.plan.iter().flat_map(v1::Plan::outages).filter(|text| text.contains(WITHOUT_FILE)) {
+            session.output.warn(&warning);
+        }
         Ok(CompletedStep {
             id: response.id,
             index: response.index,

@@ -7,6 +7,7 @@ use wardroom_api::v1::{CheckLevel, PlanAction};
 use wardroom_api::{Insertion, MAY_FAIL, WITHOUT_FILE};
 use wardroom_state::State;
 use wardroom_state::command::ServiceUpdate;
+use wardroom_state::model::file_record::Reading;
 use wardroom_state::model::secret::Secret;
 use wardroom_state::model::service::{
     Executor, Grant, Mode, OnChange, RollOrder, RollSettings, Service, ServiceSpec, UpdateState, UpdateStatus,
@@ -274,48 +275,32 @@ impl<'a> SpecUpdate<'a> {
         }
     }
 
-    fn warn_about_revoked_files(&self, plan: &mut Plan) {
-        let ServiceSpec { name, run, .. } = self.new_spec;
-        if run.executor == Executor::Files || run.executor.is_swarm() {
-            return;
-        }
-        let revoked = self.state.revoked_grants(&self.service.id);
-        for (target, _) in revoked.filter(|(target, grant)| grant.is_needed && !has_target(self.new_spec, target)) {
-            plan.add_check(CheckLevel::Warn, format!("{name}{MAY_FAIL}without the revoked {target}; {WITHOUT_FILE}"));
-        }
+    /// The files that the service's programs need, and will lack: those that were revoked, or that a task has read.
+    fn lost_targets(&self) -> BTreeSet<&str> {
+        let restarts = self.service.spec.run != self.new_spec.run;
+        let revoked = self.state.revoked_grants(&self.service.id).filter(|(_, grant)| restarts && grant.is_needed);
+        let without_value = self.removed_grants.iter().filter(|grant| self.state.granted_version(grant).is_none());
+        let files = self.tasks.iter().flat_map(|task| self.state.file_records_of_task(&task.id)).map(|(key, _)| key);
+        let read = files
+            .filter(|key| key.insertion().is_none() && matches!(self.state.reading(key), Some(Reading::Read(_))))
+            .filter(|key| restarts || has_target(&self.service.spec, &key.target));
+        let targets = revoked.map(|(target, _)| target).chain(without_value.map(|grant| &grant.target));
+        let targets = targets.map(String::as_str).chain(read.map(|key| key.target.as_str()));
+        targets.filter(|target| !has_target(self.new_spec, target)).collect()
     }
 
-    /// Warns about added secrets that have no value, and about removed files that running programs have read.
+    /// Warns about added secrets that have no value, and about removed files that programs need.
     fn add_grant_warnings(&self, plan: &mut Plan) {
         for grant in self.added_grants.iter().filter(|grant| self.state.granted_version(grant).is_none()) {
             let name = self.secret_name(grant);
             let text = format!("secret {name} has no current version, so new tasks wait until it is rotated");
             plan.add_check(CheckLevel::Warn, text);
         }
-
-        // With a new run spec, all tasks are replaced, so no running program loses a file.
-        if self.service.spec.run != self.new_spec.run {
-            self.warn_about_revoked_files(plan);
-            return;
-        }
-        for grant in self.removed_grants.iter().filter(|grant| !has_target(self.new_spec, &grant.target)) {
-            // Once the file is gone, every version that a program has read counts as an earlier one.
-            let readers: Vec<String> = self
-                .tasks
-                .iter()
-                .filter(|task| {
-                    matches!(
-                        version_in_use_after_file_change(self.state, task, &grant.target),
-                        VersionInUse::Earlier(..)
-                    )
-                })
-                .map(|task| task.name.clone())
-                .collect();
-            if !readers.is_empty() {
-                let name = self.secret_name(grant);
-                let text = format!("a program that has read {name} may fail without it: {}", abbreviate_list(&readers));
-                plan.add_check(CheckLevel::Warn, text);
-            }
+        let ServiceSpec { name, run, .. } = self.new_spec;
+        // Restarting the task of a files service restarts no program.
+        let has_effect = !run.executor.is_swarm() && (run.executor != Executor::Files || self.service.spec.run == *run);
+        for target in self.lost_targets().into_iter().filter(|_| has_effect) {
+            plan.add_check(CheckLevel::Warn, format!("{name}{MAY_FAIL}without the file {target}; {WITHOUT_FILE}"));
         }
     }
 

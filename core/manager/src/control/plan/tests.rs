@@ -199,9 +199,12 @@ fn an_update_lists_added_and_removed_files() {
 }
 
 #[test]
-fn the_removal_of_a_grant_names_the_programs_that_have_read_its_file() {
+fn the_removal_of_a_grant_warns_if_a_program_has_read_its_file() {
     for (programs, warning) in [
-        (Programs::ReadAgain, "a program that has read db may fail without it: web.1, web.2"),
+        (
+            Programs::ReadAgain,
+            "web can fail without the file db; a server that starts without its file may ask for no password",
+        ),
         (Programs::NeverRead, ""),
     ] {
         let mut cluster = cluster();
