@@ -40,7 +40,8 @@ fn a_delivered_version_counts_as_read_only_after_a_read() {
     });
     assert_eq!(read(&demo, "never", 1), false);
 
-    demo.feed(&["secret", "rotate", "pw", "-", "--yes"], b"two").ok();
+    let rotation = demo.feed(&["secret", "rotate", "pw", "-", "--yes"], b"two");
+    assert!((rotation.out + &rotation.err).contains("not read yet, so untested"));
     until("the repeated reader has read v2", || (read(&demo, "again", 2) == true).then_some(()));
     assert_eq!(read(&demo, "once", 2), false, "v2 was delivered, but not read");
     let page = demo.run(&["why", "once", "pw"]).ok();

@@ -90,9 +90,10 @@ pub fn is_task_unreachable(view: &ClusterView, task: &Task) -> bool {
     task.state() <= TaskState::Running && view.nodes.get(&task.node_id).is_some_and(is_down)
 }
 
-/// Whether the task was last reported as running, and its node is not down.
+/// Whether the task was last reported as running, and its node is neither down nor disconnected.
 pub fn is_task_running(view: &ClusterView, task: &Task) -> bool {
-    task.state() == TaskState::Running && !is_task_unreachable(view, task)
+    let is_silent = |node| is_down(node) || is_disconnected(node);
+    task.state() == TaskState::Running && !view.nodes.get(&task.node_id).is_some_and(is_silent)
 }
 
 /// Whether the node is a runner (a temporary node for one program) that is down. The cluster soon removes such a node.

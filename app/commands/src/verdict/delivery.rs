@@ -176,7 +176,9 @@ fn why_only_delivered(view: &ClusterView, file: &FileRecord) -> Option<&'static 
             _ => return Some("not watched"),
         }
     } else if !spec.runs_once() && !copies::reads::is_signalled(view, spec, &file.secret_id) {
-        return None;
+        let mut used = copies::reads::values_in_use(view, task).into_iter();
+        let uses_earlier = used.any(|used| used.secret_id == file.secret_id && used.version < file.version);
+        return uses_earlier.then_some("not read yet, so untested");
     }
     let insertions = secrets::insertions_of_task(view, task);
     let mut copies =

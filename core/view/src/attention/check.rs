@@ -160,7 +160,7 @@ checks! {
     ExposedValue "exposed-value" Leader "no password or key was found in a service variable or a config";
     RevokedValue "revoked-value" Leader "no current value is known to have a revoked password or key";
     SameValue "same-value" Leader "no two environments share a password or key";
-    Mount "mount" Wardroom "no service mounts wardroom's admin sockets or files";
+    Mount "mount" Wardroom "no service mounts wardroom's default directories";
     FormerOperator "former-operator" Leader "no removed operator had access to a current value";
     UnreadGrant "unread-grant" Monitored "no service has left a secret unread for a day" {
         Advice "services have secrets that they have not read" "status" About::ALL_SERVICES;

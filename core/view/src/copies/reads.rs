@@ -13,7 +13,7 @@ use crate::secrets;
 
 /// The secret values that the task's program is presumably using. For each file, and for each value inside a template,
 /// this returns the record of the version that the program read last.
-pub(crate) fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
+pub fn values_in_use<'a>(view: &'a ClusterView, task: &Task) -> Vec<&'a FileRecord> {
     // Host programs that keep an earlier version are reported by their own names.
     let spec = view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
     let runs_program = spec.is_some_and(|spec| spec.executor() != Executor::Files);

@@ -41,7 +41,7 @@ pub(super) fn check_task(
 /// The step results for a task whose program has ended. A task starts only once it has all its files, so the delivery
 /// must have worked, and it is the last step (`Read`) that we mark as failed.
 fn ended_program_links(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Task, grant: &v1::Grant) -> Vec<Link> {
-    let name = &task.name;
+    let name = &format::with_hostnames(view, &task.name);
     let host = view.hostname(&task.node_id);
     let assignment = Link::passed(Step::Assignment, format!("{name} ran on {host}")).with_short_text(host);
     let file = if task.files.iter().any(|file| file.secret_id == grant.secret_id) {
@@ -57,7 +57,7 @@ fn ended_program_links(view: &ClusterView, spec: &v1::ServiceSpec, task: &v1::Ta
 
 /// Checks that the task is on a ready node, and that the leader has assigned `version` of the grant's file to it.
 fn check_assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u32) -> Link {
-    let name = &task.name;
+    let name = &format::with_hostnames(view, &task.name);
     let has_ended = task.state() > TaskState::Running;
     if has_ended {
         return Link::failed(Step::Assignment, format!("{name} {}", describe_outcome(task)))
@@ -78,7 +78,7 @@ fn check_assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, vers
 
 /// Checks that a task on a ready node was assigned the grant's file in the expected `version`.
 fn check_assigned_version(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, version: u32) -> Link {
-    let name = &task.name;
+    let name = &format::with_hostnames(view, &task.name);
     let host = view.hostname(&task.node_id);
     let status = format!("{name} is {} on {host}", describe_state(view, task));
     let Some(file) = task.files.iter().find(|file| grants::is_file_of(grant, file)) else {
@@ -117,7 +117,7 @@ fn previous_failure_note(view: &ClusterView, task: &v1::Task) -> String {
 /// The result of the `Assignment` step if the task's node was removed, is down or is not connected. Returns `None`
 /// if the node is ready.
 fn node_problem_link(view: &ClusterView, task: &v1::Task) -> Option<Link> {
-    let name = &task.name;
+    let name = &format::with_hostnames(view, &task.name);
     let host = view.hostname(&task.node_id);
     let Some(node) = view.nodes.get(&task.node_id) else {
         let link = Link::failed(Step::Assignment, format!("{name} is on {host}, which is no longer a node"))

@@ -268,7 +268,7 @@ fn list_table(secrets: &[v1::Secret], capabilities: Capabilities, now_ms: i64) -
 fn state(secret: &v1::Secret) -> &'static str {
     let version = secret.current_version().or(secret.versions.last());
     match version {
-        Some(version) => version.state().label(),
+        Some(version) => wardroom_view::secrets::partly_revoked_label(secret).unwrap_or(version.state().label()),
         None => "empty",
     }
 }
