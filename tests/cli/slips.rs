@@ -14,7 +14,6 @@ fn a_mistake_gets_its_own_cause() {
     for (line, code, text) in [
         ("service create --plan --name w --secret db sh app.sh", 0, "put -- before it"),
         ("service create --plan --name w -- sleep 100 --secret db", 0, "--secret comes after --"),
-        ("service create --plan --mount type=bind,src=/run/wardroom,dst=/w app:1", 0, "admin socket"),
         ("secret rotate db_v1", 3, "other commands take only db"),
         ("secret rotate db api --generate 32", 2, "takes one secret"),
         ("secret rotate db --yes", 2, "command: a FILE, or - to type"),
@@ -24,6 +23,8 @@ fn a_mistake_gets_its_own_cause() {
     ] {
         demo.line(line).refused(code, &[text]);
     }
+    let plan = demo.line("service create --plan --mount type=bind,src=/run/wardroom,dst=/w app:1").ok();
+    assert!(plan.contains("admin socket") && !plan.contains("no problem"), "{plan}");
     assert!(demo.line("secret rotate db --generate 9 --erase-old --plan").ok().contains("is generated, so no system"));
 }
 
@@ -95,6 +96,7 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
     rotate(&two_keys("Zq8vT2mB"), &[]).ok();
     rotate(&two_keys("Pk38dVn5"), &["--erase-old"]).refused(0, &["keeps 1 of the 2 passwords and keys"]);
     rotate(&value("us"), &[]).ok();
+    assert!(demo.line("secret rotate mail --generate 32 --plan").ok().contains("the current one is JSON"));
     demo.line("secret update --retire-hook revoke mail").ok();
     rotate(&value("ap"), &[]).refused(7, &["which the retire hook would revoke"]);
     demo.line("secret update --retire-off mail").ok();

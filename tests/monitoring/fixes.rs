@@ -77,6 +77,26 @@ fn the_fixes_for_secrets_work() {
 }
 
 #[test]
+fn the_fixes_for_a_paused_rotation_and_an_exposed_value_work() {
+    const KEY: &str = "k3Vq9-zXw71-Lm40p";
+    let dir = scratch();
+    let manager = &cluster(dir.path(), 1)[0];
+    manager.feed(&["secret", "create", "db", "-"], KEY.as_bytes()).ok();
+    line(manager, &format!("service create -d --name old --replicas 0 -e KEY={KEY} -- true"));
+    fix(manager, "exposed-value/old/KEY", "--generate 32 --yes");
+    assert!(!value(manager, "db").contains(KEY));
+
+    let create = "service create --name web --replicas 2 --update-monitor 1s --update-delay 3s";
+    let script = "cat $WARDROOM_SECRETS_DIR/db; echo; exec sleep 1000";
+    let rest = ["--secret", "source=db,on-change=restart", "--", "sh", "-c", script];
+    manager.run(&create.split(' ').chain(rest).collect::<Vec<_>>()).ok();
+    line(manager, "secret rotate db --generate 32 --yes --detach");
+    line(manager, "rotation pause db");
+    fix(manager, "rotation-paused/db", "");
+    until("both tasks were restarted", || (line(manager, "service logs web").lines().count() == 4).then_some(()));
+}
+
+#[test]
 fn a_fix_says_whether_the_caller_may_run_it() {
     let dir = scratch();
     let mut managers = cluster(dir.path(), 1);

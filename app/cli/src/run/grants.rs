@@ -306,7 +306,7 @@ fn read_variable(variable: &Variable, files: &SecretFiles, recipient: Recipient)
         return Err(Report::failure(format!(
             "the value for {name} contains a zero byte, which variables cannot contain"
         ))
-        .hint("use a file instead: --secret instead of --env"));
+        .hint("if it is UTF-16 text, store it again with --trim; otherwise use --secret instead of --env"));
     }
     // The 2 extra bytes are the equals sign and the final zero byte.
     if name.len() + bytes.len() + 2 > VARIABLE_BYTES_MAX {

@@ -429,7 +429,8 @@ impl<'a> LineTranslator<'a> {
         }
         // The parser's error would quote the surplus argument, which may be a secret value.
         if self.takes_secret_value() && self.positionals.len() > positionals_max(self.definition) {
-            let hint = format!("`wardroom {}` takes one secret at a time; {VALUE_FROM_INPUT}", self.path);
+            let hint =
+                format!("`wardroom {}` takes one secret at a time; if that was a value, {VALUE_FROM_INPUT}", self.path);
             return Err(value_as_argument_error().hint(hint));
         }
 

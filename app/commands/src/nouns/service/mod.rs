@@ -209,7 +209,8 @@ fn spec_from_arguments(create: &ServiceCreate, session: &Session) -> Result<v1::
         let image = sanitize(image);
         session.output.warn(&format!("{image} is taken as an image; to run a program without one, put -- before it"));
     }
-    for (_, warning) in spec.mount_warnings() {
+    // A plan has these among its own warnings.
+    for (_, warning) in spec.mount_warnings().filter(|_| !session.only_plans()) {
         session.output.warn(&warning);
     }
     for note in &create.settings.notes {
@@ -263,7 +264,7 @@ async fn creation_plan(spec: &v1::ServiceSpec, is_named: bool, session: &Session
         plan.grants.push(edit);
     }
 
-    if let Some(warning) = spec.take_over_warning() {
+    for warning in spec.mount_warnings().map(|(_, warning)| warning).chain(spec.take_over_warning()) {
         plan.warn(warning);
     }
     if !session.nodes().await?.iter().any(|node| node.runs_tasks && node.state() == v1::NodeState::Ready) {

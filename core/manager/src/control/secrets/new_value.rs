@@ -81,6 +81,9 @@ pub(super) fn plan_checks(
     if has_private_key(&current) && !has_private_key(new_value) {
         let problem = "has no private key, but the current value has one; check that no file was missing";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+    } else if origin == ValueOrigin::Generated && has_structure(&current) {
+        let problem = "is only random characters, but the current one is JSON, a URL or a file with several lines";
+        checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
     } else if origin != ValueOrigin::Generated && secret_values::loses_key(&current, new_value) {
         let problem = "seems to lack a key that the current value has; check that it is no example or error message";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
@@ -154,6 +157,11 @@ fn has_passphrase(value: &SecretBytes) -> bool {
 /// Whether the value is one line of plain text without a line ending. A parser of JSON would not mind one.
 fn is_bare_line(value: &SecretBytes) -> bool {
     value.expose().iter().all(|byte| byte.is_ascii() && !byte.is_ascii_control()) && !value.expose().starts_with(b"{")
+}
+
+fn has_structure(value: &SecretBytes) -> bool {
+    let text = trim_value(value);
+    str::from_utf8(text.expose()).is_ok_and(|text| text.starts_with('{') || text.contains("://") || text.contains('\n'))
 }
 
 fn is_supplied(state: &State, id: &SecretId) -> bool {
