@@ -142,6 +142,21 @@ fn the_first_rotation_after_a_restore_replaces_a_lost_version() {
     assert_eq!(output.code, 0, "{}", output.text);
 }
 
+/// A restart of the daemon replaces a process, which must not come back without its password.
+#[test]
+fn a_task_waits_for_a_revoked_file_that_its_program_has_read() {
+    let Some(capabilities) = Capabilities::of_this_machine() else { return };
+    let lab = Lab::new("new_lab 1", capabilities).unwrap();
+    let output = lab.run(
+        "is_held() { w status | grep 'x_app.*its file x_pw was revoked'; }
+         printf one | w secret create x_pw - && printf two | w secret create x_next - &&
+         service_of process admin --name x_app --secret x_pw --constraint node.hostname==n2 &&
+         w secret revoke x_pw --yes && restart_daemon n2 KILL && retry is_held &&
+         w service update --secret-add source=x_next,target=x_pw x_app && w why x_app x_next",
+    );
+    assert_eq!(output.code, 0, "{}", output.text);
+}
+
 /// No program can have read a file that was never written, although its worker reports nothing about its readers.
 #[test]
 fn a_template_that_was_never_expanded_is_retired() {

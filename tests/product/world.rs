@@ -76,7 +76,10 @@ impl World {
     /// `setbacks` demands a reason for each pause.
     pub(crate) fn is_stuck(&self, service: &Service) -> bool {
         let spec = service.spec.as_ref().unwrap();
-        is_paused(service) || self.cannot_run(spec)
+        let mut waiting = self.intent.view.tasks_of_service(&service.id).filter(|task| task.node_id.is_empty());
+        let awaits_revoked_file =
+            !service.revoked_grants.is_empty() && waiting.any(|task| task.message.contains("was revoked"));
+        is_paused(service) || awaits_revoked_file || self.cannot_run(spec)
     }
 
     pub(crate) fn cannot_run(&self, spec: &ServiceSpec) -> bool {
