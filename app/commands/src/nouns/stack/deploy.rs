@@ -124,7 +124,7 @@ impl Deployment<'_> {
             Step::KeepService(index, _) => self.service_row(StepAction::Keep, *index, "no change"),
             Step::RemoveService(name) => StepRow::new(StepAction::Remove, format!("service {name}"), ""),
             Step::RemoveSecret(name) => StepRow::new(StepAction::Remove, format!("secret {name}"), ""),
-            Step::KeepSecret(name, reason) => StepRow::new(StepAction::Keep, format!("secret {name}"), *reason),
+            Step::KeepSecret(name, reason) => StepRow::new(StepAction::Keep, format!("secret {name}"), reason),
         }
     }
 
