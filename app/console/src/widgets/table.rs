@@ -442,6 +442,11 @@ fn without_prefix(cell: &Text, width: usize, prefix_length: usize) -> Text {
     }
 
     let names = cell.to_plain_string();
+    // A list such as `…1, …2` would not say what it lists.
+    if names.contains(", ") && !names.split(", ").any(|name| name.chars().skip(prefix_length).any(char::is_alphabetic))
+    {
+        return cell.clone();
+    }
     let prefix = names.char_indices().take_while(|(offset, _)| *offset < prefix_length);
     let separators = prefix.clone().filter(|(_, character)| !character.is_alphanumeric());
     let cuts_after_separators = separators.map(|(offset, separator)| offset + separator.len_utf8());
@@ -515,6 +520,11 @@ mod tests {
          sh -c first   9B
          sh -c seco…   9B
         ");
+    }
+
+    #[test]
+    fn a_list_of_numbered_names_is_not_reduced_to_the_numbers() {
+        assert!(drawn(18, &["worker-1, worker-2", "worker-3"]).contains("worker-1, "));
     }
 
     #[test]
