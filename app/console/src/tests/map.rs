@@ -307,7 +307,7 @@ fn an_erased_file_fades_and_its_secret_stays_selected() {
     assert!(after(&mut play, DURATION_MS / 2).contains("......._cert"), "{}", play.screen());
     assert!(after(&mut play, DURATION_MS).contains("pay_tls_cert is not on any worker"));
     assert_eq!(play.model.selected(ListId::Memory), Some("s-pay_tls_cert"));
-    play.shows("2 not on a worker");
+    play.shows("1 not on a worker");
 }
 
 #[test]
@@ -358,4 +358,14 @@ fn an_empty_cluster_leads_through_the_first_steps() {
     play.shows("> Give it to a service   a");
     play.keys("a").confirm();
     assert!(play.confirmed()[0].starts_with("service create --name app --replicas 2 --secret smtp_key -- sh"));
+}
+
+#[test]
+fn workers_without_the_selected_secret_shrink_and_can_be_selected() {
+    let mut play = showing((120, 40), with_workers(14));
+    play.select("pay_tls_cert").shows("edge.1");
+    assert!(play.screen().lines().any(|line| line.contains("wrk-3 ") && line.contains("wrk-7 ")), "{}", play.screen());
+    play.focus(ListId::Machines).buffer();
+    assert!((0..12).any(|_| press(&mut play, &["down"]) == "wrk-13"), "{}", play.screen());
+    play.hides("not on a worker");
 }

@@ -222,8 +222,8 @@ fn draw_tasks(
     }
 }
 
-/// Shortens the name of a task by dropping its first words. The end is kept, because the replica number there, as in
-/// `api.2`, is what tells tasks apart.
+/// Shortens the name of a task. The end is kept, because the replica number there, as in `api.2`, is what tells tasks
+/// apart.
 fn shorten_task_name(name: Text, width: u16) -> Text {
     Text(name.0.into_iter().map(|(part, tone)| (names::shortened(part.as_str(), width.into()), tone)).collect())
 }
@@ -335,13 +335,19 @@ fn summary(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
 
 /// The name of a task. If a secret is selected, only the tasks that have or had it are highlighted.
 fn task_name(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>) -> Text {
-    // If a service runs on every node, its tasks are named `SERVICE.NODE_ID`. Drop the id, since the card is already
-    // titled with the node's name.
-    let name = match task.name.strip_suffix(&node.id) {
-        Some(service_name) => service_name.trim_end_matches('.'),
-        None => task.name,
-    };
+    let name = without_node_id(task.name, &node.id);
     if task.is_highlighted || context.selected_secret_files.is_none() { plain(name) } else { dim(name) }
+}
+
+/// If a service runs on every node, its tasks are named `SERVICE.NODE_ID`. The card's title already names the node.
+fn without_node_id<'a>(task_name: &'a str, node_id: &str) -> &'a str {
+    task_name.strip_suffix(node_id).unwrap_or(task_name).trim_end_matches('.')
+}
+
+/// The width of the longest name among the tasks that have the secret.
+pub fn task_name_width(distribution: &Distribution<'_>) -> usize {
+    let records = distribution.in_memory().map(|file| file.file_record);
+    records.map(|record| without_node_id(&record.task_name, &record.node_id).len()).max().unwrap_or(0)
 }
 
 /// The task's files of the selected secret.
@@ -500,7 +506,13 @@ fn compact_task_line(context: &DrawContext<'_>, node: &Node, task: &MapTask<'_>,
     let free_width = usize::from(width).saturating_sub(name.width() + LINE_SPACING);
     let files = selected_files(context, node, task);
     let (right, tint) = match files.iter().min_by_key(|file| file.state) {
-        Some(file) => (selected_file_status(context, node, task, file, free_width), file_tint(context, file)),
+        Some(file) => {
+            // If `has read it` stood only beside short names, the other tasks would seem not to have read it.
+            let is_ordinary = file.state == FileState::Verified && unusual_task_state(context, node, task).is_none();
+            let name_width = if is_ordinary { context.task_name_width } else { name.width() };
+            let free_width = usize::from(width).saturating_sub(name_width + LINE_SPACING);
+            (selected_file_status(context, node, task, file, free_width), file_tint(context, file))
+        }
         None => (other_task_status(context, node, task, width, free_width), None),
     };
     Line { left: name, right, tint, task_index: Some(index) }

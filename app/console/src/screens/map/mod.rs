@@ -56,6 +56,7 @@ struct DrawContext<'a> {
     model: &'a Model,
     /// Where the files of the selected secret are. `None` if no secret is selected.
     selected_secret_files: Option<Distribution<'a>>,
+    task_name_width: usize,
     workers: Vec<&'a Node>,
     swarms: Vec<swarms::SyncedSwarm<'a>>,
     /// Whether the map is tall enough for padding between its parts and for optional details.
@@ -107,9 +108,11 @@ impl<'a> DrawContext<'a> {
 }
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
+    let distribution = memory::highlighted_secret(model).map(|secret| Distribution::of(&model.cluster, secret));
     let context = DrawContext {
         model,
-        selected_secret_files: memory::highlighted_secret(model).map(|secret| Distribution::of(&model.cluster, secret)),
+        task_name_width: distribution.as_ref().map_or_default(card::task_name_width),
+        selected_secret_files: distribution,
         workers: machines::workers(model),
         swarms: swarms::synced_swarms(&model.cluster),
         is_spacious: area.height >= MIN_SPACIOUS_HEIGHT,
@@ -156,6 +159,7 @@ pub fn draw_in_free_space(canvas: &mut Canvas<'_>, screen_area: Rect, model: &Mo
 
     let context = DrawContext {
         model,
+        task_name_width: card::task_name_width(&distribution),
         selected_secret_files: Some(distribution),
         workers,
         swarms: swarms::synced_swarms(&model.cluster),

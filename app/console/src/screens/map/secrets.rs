@@ -16,7 +16,7 @@ use crate::rows::lists;
 use crate::rows::lists::cluster::files::{Distribution, File, FileState};
 use crate::rows::lists::cluster::memory;
 use crate::screens::Canvas;
-use crate::screens::parts::layout::{BLANK_LINE, HEADINGS_HEIGHT, MARGIN, first_lines, wrap_width};
+use crate::screens::parts::layout::{BLANK_LINE, HEADINGS_HEIGHT, MARGIN, TITLE_HEIGHT, first_lines, wrap_width};
 use crate::screens::parts::list;
 use crate::theme::symbol;
 use crate::widgets::{Text, bad, below, dim, plain, to_u16};
@@ -39,8 +39,8 @@ const LEGEND_HEIGHT: u16 = 4;
 
 /// The height of the list, including the line that counts the secrets that are not listed.
 fn list_height(model: &Model) -> u16 {
-    let row_count = model.list(ListId::Memory).map_or_default(|list| list.keys.len());
-    let height = to_u16(row_count.max(1)).saturating_add(HEADINGS_HEIGHT);
+    let screen = Rect::new(0, 0, model.size.width, model.size.height);
+    let height = list::height_within(model, ListId::Memory, screen).saturating_sub(TITLE_HEIGHT);
     if memory::omitted_count(model) > 0 { height.saturating_add(1) } else { height }
 }
 

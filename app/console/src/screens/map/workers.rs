@@ -96,9 +96,11 @@ impl Grid {
         to_u16(worker_count.div_ceil(self.cells_per_row.into()))
     }
 
-    /// Returns the screen area that is highlighted when the worker at `column` and `row` of the grid is selected. That
-    /// is its whole card, or only the first line of a tile.
-    fn cell_area(self, area: Rect, column: u16, row: u16) -> Rect {
+    /// Returns the screen area that is highlighted when the worker at this index of the grid is selected. That is its
+    /// whole card, or only the first line of a tile.
+    fn cell_area(self, area: Rect, index: usize) -> Rect {
+        let column = to_u16(index % usize::from(self.cells_per_row));
+        let row = to_u16(index / usize::from(self.cells_per_row));
         let x = area.x + column * self.cell.width;
         let y = area.y.saturating_add(row.saturating_mul(self.cell.height));
         let height = if self.detail == Detail::Card { self.cell.height } else { 1 };
@@ -170,7 +172,8 @@ fn draw_side_by_side(
 }
 
 /// Draws all workers as a grid inside one box. Unreachable workers come first, then those with the selected secret. If
-/// they do not all fit, they are split into pages, and the page with the selected worker is shown.
+/// they do not all fit, they are split into pages, and the page with the selected worker is shown. The workers without
+/// the secret shrink to their names, if those take at most half of the box.
 fn draw_in_one_box(
     canvas: &mut Canvas<'_>,
     area: Rect,
@@ -186,16 +189,24 @@ fn draw_in_one_box(
         width: area.width - 2 * BOX_INSET,
         height: area.height.saturating_sub(2 * BORDER),
     };
-    let grid = choose_grid(grid_area, &workers);
+    let name_grid = Grid::with_cell_width(Detail::Tile, grid_area, to_u16(name_width(&workers) + 1) + CELL_GAP);
+    let holder_count =
+        workers.partition_point(|node| context.is_unreachable(node) || context.has_selected_secret(node));
+    let shrinks = has_selected_secret && name_grid.row_count(workers.len() - holder_count) <= grid_area.height / 2;
+    let (large, shrunk) = workers.split_at(if shrinks { holder_count } else { workers.len() });
+    let names_height = name_grid.row_count(shrunk.len());
+    let grid_area = first_lines(grid_area, grid_area.height - names_height);
+
+    let grid = choose_grid(grid_area, large);
     let rows_per_page = (grid_area.height / grid.cell.height).max(1);
     let page_size = usize::from(grid.cells_per_row) * usize::from(rows_per_page);
-    let selected_index = workers.iter().position(|node| context.has_focus_within(node)).unwrap_or(0);
+    let selected_index = large.iter().position(|node| context.has_focus_within(node)).unwrap_or(0);
     let page_start = selected_index - selected_index % page_size;
-    let page = page_start..(page_start + page_size).min(workers.len());
-    let visible_rows = grid.row_count(workers.len()).min(rows_per_page);
-    let height = (visible_rows * grid.cell.height + 2 * BORDER).min(area.height);
+    let page = page_start..(page_start + page_size).min(large.len());
+    let page_height = grid.row_count(large.len()).min(rows_per_page) * grid.cell.height;
+    let height = (page_height + names_height + 2 * BORDER).min(area.height);
 
-    let note = if workers.len() > page_size {
+    let note = if large.len() > page_size {
         dim(format!("{} to {}", format::number(page.start + 1), format::number(page.end)))
     } else {
         dim(if has_selected_secret { "holders of the secret first" } else { "" })
@@ -206,22 +217,20 @@ fn draw_in_one_box(
     canvas.text((grid_area.x, bottom_border_y), grid_area.width, totals_note(context, &workers, grid_area.width));
 
     // Workers on other pages are not drawn, but their positions are recorded so that the arrow keys can reach them.
-    let shows_tasks = grid.detail == Detail::Card;
-    for (index, node) in workers.iter().enumerate() {
-        let column = to_u16(index % usize::from(grid.cells_per_row));
-        let row = to_u16(index / usize::from(grid.cells_per_row));
-        let mut drawn_area = Rect::ZERO;
-        if page.contains(&index) && grid_area.height > 0 {
-            drawn_area = grid.cell_area(grid_area, column, row % rows_per_page);
-            draw_cell(canvas, drawn_area, context, node, grid);
-        }
-        canvas.geometry.machines.push(MachineArea {
-            key: Machine::Worker(&node.id).key(),
-            area: grid.cell_area(grid_area, column, row),
-            drawn_area,
-            shows_tasks,
-        });
+    for (index, node) in large.iter().enumerate() {
+        let drawn_area = if page.contains(&index) && grid_area.height > 0 {
+            grid.cell_area(grid_area, index - page.start)
+        } else {
+            Rect::ZERO
+        };
+        place_cell(canvas, context, node, grid, grid.cell_area(grid_area, index), drawn_area);
     }
+    let all_pages_height = grid.row_count(large.len()).saturating_mul(grid.cell.height);
+    for (index, node) in shrunk.iter().enumerate() {
+        let area_at = |offset| name_grid.cell_area(Rect { y: grid_area.y.saturating_add(offset), ..grid_area }, index);
+        place_cell(canvas, context, node, name_grid, area_at(all_pages_height), area_at(page_height));
+    }
+    let shows_tasks = grid.detail == Detail::Card && !shrunk.iter().any(|node| context.has_focus_within(node));
 
     // A single connection leads to the box, so it animates one delivery, to a worker on the first page.
     let delivery = workers.iter().take(page_size).find_map(|node| delivery_animation(context, node));
@@ -229,12 +238,31 @@ fn draw_in_one_box(
     WorkersLayout { height, shows_tasks, endpoints: vec![endpoint], rightmost_worker_id: None }
 }
 
+/// Records a worker's place in the whole grid, and draws the worker unless `drawn_area` is empty.
+fn place_cell(
+    canvas: &mut Canvas<'_>,
+    context: &DrawContext<'_>,
+    node: &Node,
+    grid: Grid,
+    area: Rect,
+    drawn_area: Rect,
+) {
+    if !drawn_area.is_empty() {
+        draw_cell(canvas, drawn_area, context, node, grid);
+    }
+    let shows_tasks = grid.detail == Detail::Card;
+    canvas.geometry.machines.push(MachineArea { key: Machine::Worker(&node.id).key(), area, drawn_area, shows_tasks });
+}
+
+fn name_width(workers: &[&Node]) -> usize {
+    workers.iter().map(|node| node.hostname.len()).max().unwrap_or(0).min(MAX_TILE_NAME_WIDTH)
+}
+
 /// Returns the most detailed grid in which all workers fit. If none is dense enough, returns a grid with one character
 /// per worker, which the caller splits into pages.
 fn choose_grid(area: Rect, workers: &[&Node]) -> Grid {
     let count = workers.len();
-    let name_width = workers.iter().map(|node| node.hostname.len()).max().unwrap_or(0).min(MAX_TILE_NAME_WIDTH);
-    let tile_width = to_u16(name_width + MAX_TILE_DOTS + TILE_PADDING);
+    let tile_width = to_u16(name_width(workers) + MAX_TILE_DOTS + TILE_PADDING);
 
     // Each candidate is paired with the number of pages that it may take. Two pages of names are preferred to one page
     // of bare symbols, because the workers that matter, those with the selected secret, are on the first page anyway.

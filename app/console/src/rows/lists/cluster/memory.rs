@@ -22,7 +22,7 @@ use crate::rows::lists::actions;
 use crate::rows::lists::secrets::{search, secret};
 use crate::rows::{Cell, Description, Destination, Selection, Table, cells};
 use crate::theme::symbol;
-use crate::widgets::{Column, SafeText, Text, dim, plain};
+use crate::widgets::{Column, SafeText, Text, dim, names, plain};
 
 /// If more secrets than this are in memory, the list groups them by name prefix. This is also the maximum number of
 /// groups. With more groups, grouping does not help, so the secrets are listed one by one after all.
@@ -39,6 +39,8 @@ const PROGRESS_BAR_FILES_MAX: usize = 200;
 const PROGRESS_BAR_WIDTH: usize = 5;
 /// The maximum width of the name prefix in a group's row. The number of secrets follows the prefix, and has to fit too.
 const PREFIX_WIDTH_MAX: usize = 14;
+/// On the narrowest map, a longer name is cut.
+const NAME_WIDTH_MAX: usize = 20;
 
 pub static MEMORY: Description = Description {
     tabs: &[Tab::new(1, "Map", ScreenId::Cluster)],
@@ -90,7 +92,13 @@ pub fn omitted_count(model: &Model) -> usize {
     if in_memory_count == 0 || !is_unfiltered_and_unsorted(model, list) {
         return 0;
     }
-    model.cluster.secret_count().saturating_sub(in_memory_count)
+    // The selected secret stays listed after its last file is erased.
+    let is_kept = list.selected.as_ref().is_some_and(|id| {
+        model.cluster.secrets.contains_key(id)
+            && model.states.files_of_secret(id).total() == 0
+            && !model.screen_cache.map.only_in_templates.contains(id)
+    });
+    model.cluster.secret_count().saturating_sub(in_memory_count + usize::from(is_kept))
 }
 
 fn is_unfiltered_and_unsorted(model: &Model, list: &List) -> bool {
@@ -303,11 +311,25 @@ fn files_text(model: &Model, secret_id: &str) -> Text {
 /// Builds the table of the list. The table lists no rows, because [`set_rows`] provides them.
 fn table(model: &Model) -> Table<'_> {
     let columns = [Column::new("SECRET"), Column::new("FILES")];
-    Table::new(columns, Vec::new, |key| match find_group(model, key) {
+    let has_stacks = has_stack_headings(model);
+    Table::new(columns, Vec::new, move |key| match find_group(model, key) {
         Some(group) => Some(group_cells(model, group)),
-        None => Some(secret_cells(model, model.cluster.secrets.get(key)?)),
+        None => Some(secret_cells(model, model.cluster.secrets.get(key)?, has_stacks)),
+    })
+    .grouped(move |key| {
+        let (stack, _) = names::split_stack(model.cluster.secrets.get(key)?)?;
+        has_stacks.then(|| stack.to_owned())
     })
     .with_empty_hint("none", 'n', "to add")
+}
+
+/// Whether the secrets of a stack are listed below its name. Long names would otherwise be cut until they look alike.
+fn has_stack_headings(model: &Model) -> bool {
+    let Some(list) = model.list(ListId::Memory) else { return false };
+    let mut secrets = list.keys.iter().take(ROWS_MAX).filter_map(|id| model.cluster.secrets.get(id));
+    list.sort.is_none()
+        && model.screen_cache.map.groups.is_empty()
+        && secrets.any(|secret| secret.name.len() > NAME_WIDTH_MAX && names::split_stack(secret).is_some())
 }
 
 fn group_cells(model: &Model, group: &SecretGroup) -> Vec<Cell> {
@@ -317,10 +339,14 @@ fn group_cells(model: &Model, group: &SecretGroup) -> Vec<Cell> {
     cells![name, files::counts_text(group.files, FileState::Verified)]
 }
 
-fn secret_cells(model: &Model, secret: &Secret) -> Vec<Cell> {
-    let kind = if secret.name.starts_with(CONFIG_PREFIX) { dim(CONFIG_PREFIX) } else { Text::default() };
+fn secret_cells(model: &Model, secret: &Secret, has_stacks: bool) -> Vec<Cell> {
+    let name = match names::split_stack(secret) {
+        Some((_, name)) if has_stacks => plain(format!(" {name}")),
+        _ if secret.name.starts_with(CONFIG_PREFIX) => dim(CONFIG_PREFIX) + plain(display_name(&secret.name)),
+        _ => plain(&secret.name),
+    };
     let file_count = model.states.files_of_secret(&secret.id).total();
-    cells![kind + plain(display_name(&secret.name)), files_text(model, &secret.id).by_number(file_count)]
+    cells![name, files_text(model, &secret.id).by_number(file_count)]
 }
 
 #[cfg(test)]
