@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use ratatui::layout::Rect;
+use wardroom_api::teams::STACK_LABEL;
 use wardroom_api::v1::{Rotation, Secret};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{self, Copies, ErasureStatus};
@@ -22,6 +23,7 @@ use crate::model::{ListId, Model};
 use crate::operations::catalog::{edit_config, unconfirmed_copies};
 use crate::rows::lists::cluster::files::describe_counts;
 use crate::rows::lists::secrets::readers;
+use crate::rows::lists::secrets::secret::own_labels;
 use crate::rows::lists::secrets::versions::{copies_table, history_table, lifetime, pinned_by, versions_table};
 use crate::rows::lists::services::grants::people;
 use crate::rows::{Row, Table};
@@ -207,8 +209,12 @@ fn properties(model: &Model, secret: &Secret) -> Vec<String> {
     if let Some(hook) = &secret.retire_hook {
         properties.push(format!("hook {} retires old values", hook.name));
     }
-    if !secret.labels.is_empty() {
-        properties.push(format::labels(&secret.labels));
+    if let Some(stack) = secret.labels.get(STACK_LABEL) {
+        properties.push(format!("stack {stack}"));
+    }
+    let labels = own_labels(secret);
+    if !labels.is_empty() {
+        properties.push(labels);
     }
     properties
 }

@@ -173,5 +173,5 @@ fn draw_prefix_brackets(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list
 /// The prefix that the secret in this row shares with another secret, if there is one.
 fn prefix_of_row<'a>(model: &'a Model, list: &List, row: usize) -> Option<&'a str> {
     let secret = model.cluster.secrets.get(list.keys.get(row)?)?;
-    shared_prefix(model, &secret.name)
+    shared_prefix(model, secret)
 }

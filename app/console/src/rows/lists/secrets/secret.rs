@@ -1,6 +1,6 @@
 //! Describes the lists of the secrets and of the configs.
 
-use wardroom_api::teams::owns;
+use wardroom_api::teams::{STACK_LABEL, owns};
 use wardroom_api::v1::schedule::Source;
 use wardroom_api::v1::{Secret, Team};
 use wardroom_spec::config_name::display_name;
@@ -12,6 +12,7 @@ use wardroom_view::{format, managers, sources, time};
 use crate::input::{char_key, ctrl};
 use crate::model::list::PrefixFold;
 use crate::model::secret_order::Origin;
+use crate::model::size::WIDEST;
 use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
@@ -20,7 +21,7 @@ use crate::rows::lists::secrets::{prefixes, search};
 use crate::rows::{Cell, Description, Destination, Selection, Status, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
-use crate::widgets::{Column, Text, accent, dim, good, plain, strong, styled, warning};
+use crate::widgets::{Column, Text, accent, dim, good, names, plain, strong, styled, warning};
 
 /// The maximum number of symbols for the files of one secret.
 const FILE_DOTS: usize = 6;
@@ -225,8 +226,13 @@ pub fn own_team(model: &Model) -> Option<&Team> {
     model.cluster.teams.as_ref()?.teams.iter().find(|team| team.name == myself.team)
 }
 
-/// Returns the first word of a name and its separator, such as `prod.`, if another secret begins with it too.
-pub fn shared_prefix<'a>(model: &Model, name: &'a str) -> Option<&'a str> {
+/// Returns the stack with which a name starts, or else its first word, such as `prod.`, if another secret begins with
+/// it too. The separator is included.
+pub fn shared_prefix<'a>(model: &Model, secret: &'a Secret) -> Option<&'a str> {
+    if let Some((stack, _)) = names::split_stack(secret) {
+        return Some(&secret.name[..=stack.len()]);
+    }
+    let name = display_name(&secret.name);
     let separator_index = name.find(['.', '_', '-'])?;
     let prefix = &name[..=separator_index];
     // One of the matches is the secret with this name itself.
@@ -248,7 +254,7 @@ pub fn name_text(model: &Model, secret: &Secret, fold: Option<&PrefixFold>) -> T
     let (prefix, suffix) = if let Some(fold) = fold {
         prefixes::split_name(name, fold)
     } else {
-        let prefix = shared_prefix(model, name).unwrap_or_default();
+        let prefix = shared_prefix(model, secret).unwrap_or_default();
         (prefix.to_owned(), &name[prefix.len()..])
     };
     match own_team(model) {
@@ -286,16 +292,39 @@ fn secret_cell(model: &Model, secret: &Secret, column: SecretColumn) -> Cell {
             plain(time::age(model.now_ms, value_created_at_ms(secret))).by_age(value_created_at_ms(secret))
         }
         SecretColumn::InMemory => files_cell(model.states.files_of_secret(&secret.id)),
-        SecretColumn::UsedBy => plain(model.states.granted_service_names(&secret.id)).into(),
+        SecretColumn::UsedBy => used_by_text(model, secret).into(),
         SecretColumn::Origin => origin_text(secret).into(),
         SecretColumn::Due => due_cell(model, due::secret_due_date(secret)),
         SecretColumn::Size => match secret.current_version() {
             Some(version) if version.size != 0 => plain(format::size(version.size.into())).by_number(version.size),
             _ => dim("-").into(),
         },
-        SecretColumn::Labels if secret.labels.is_empty() => Text::default().into(),
-        SecretColumn::Labels => dim(format::labels(&secret.labels)).into(),
+        SecretColumn::Labels => dim(own_labels(secret)).into(),
     }
+}
+
+/// Names the services that are granted the secret, or counts them if their names would be cut.
+fn used_by_text(model: &Model, secret: &Secret) -> Text {
+    let names = model.states.granted_service_names(&secret.id);
+    let count = names.split(", ").count();
+    if count == 1 || names.len() <= usize::from(model.size.width / 4) {
+        return plain(names);
+    }
+    let services = plain(format::count(count, "service"));
+    if model.size.width >= WIDEST
+        && let Some((stack, _)) = names::split_stack(secret)
+        && names.split(", ").all(|name| format::strip_stack_prefix(Some(stack), name) != name)
+    {
+        return services + dim(format!(" of {stack}"));
+    }
+    services
+}
+
+/// Formats the labels of a secret, except those that every deployment of a stack adds.
+pub fn own_labels(secret: &Secret) -> String {
+    let is_own = |key: &str| key != STACK_LABEL && !key.starts_with("com.wardroom.stack.");
+    let labels: Vec<_> = secret.labels.iter().filter(|(key, _)| is_own(key)).collect();
+    if labels.is_empty() { String::new() } else { format::labels(labels) }
 }
 
 /// Returns the first lines of the selected config's text, or one line that says why the text cannot be shown.
