@@ -139,6 +139,19 @@ impl List {
         }
     }
 
+    /// Expands the first groups, as long as their rows fit into `free_lines`. Each has a name and a number of rows.
+    pub fn open_folds_that_fit<'a>(
+        &mut self,
+        groups: impl Iterator<Item = (&'a String, usize)>,
+        mut free_lines: usize,
+    ) {
+        for (name, size) in groups {
+            let Some(rest) = free_lines.checked_sub(size) else { return };
+            free_lines = rest;
+            self.open_folds.insert(group_key(name));
+        }
+    }
+
     /// Whether a row with these fields passes the filter.
     pub fn passes(&self, fields: &Fields) -> bool {
         self.filter.passes(|field_name, pattern| fields.matches(field_name, pattern))

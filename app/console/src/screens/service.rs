@@ -1,9 +1,11 @@
 //! Draws the list of services, and one service: tasks, secrets and settings.
 
+use std::collections::BTreeSet;
+
 use ratatui::layout::Rect;
 use wardroom_api::v1::{AuditRecord, Port, Service, ServiceSpec};
 use wardroom_api::{Labeled, service_of};
-use wardroom_view::{copies, format, service_status, time};
+use wardroom_view::{access, copies, format, service_status, time};
 
 use super::charts::axis;
 use super::parts::layout::{
@@ -105,6 +107,24 @@ fn draw_stack(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, st
     if stack.secret_count > 0 && secrets_area.height >= preview::MIN_HEIGHT {
         let secrets = lists::table(model, ListId::Secrets);
         draw_first_rows(canvas, secrets_area, "Secrets and configs", &secrets, &stack.secrets, stack.secret_count);
+    }
+}
+
+/// Draws what the list of tasks does not show of a stack: its tasks if it is folded, and otherwise their secrets.
+pub fn draw_stack_of_tasks(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str) {
+    let services = || model.cluster.services.values().filter(|service| format::stack_name(service) == Some(name));
+    let service_ids: BTreeSet<&String> = services().map(|service| &service.id).collect();
+    let tasks = lists::services::tasks::table(model, |task| service_ids.contains(&task.service_id), None);
+    let task_ids = list::current_row_keys(&tasks);
+    let last_row_if_open = model.list(ListId::Tasks).and_then(|list| list.keys.get(list.position()? + task_ids.len()));
+    if last_row_if_open.is_some_and(|key| task_ids.contains(key)) {
+        let ids: BTreeSet<&str> = services().flat_map(access::granted_secret_ids).collect();
+        let mut ids: Vec<String> = ids.into_iter().map(str::to_owned).collect();
+        ids.sort_by_key(|id| model.cluster.secrets.get(id).map(|secret| &secret.name));
+        let secrets = lists::table(model, ListId::Secrets).with_empty_message("none");
+        draw_first_rows(canvas, area, &format!("Secrets that {name} reads"), &secrets, &ids, ids.len());
+    } else {
+        draw_first_rows(canvas, area, &format!("Tasks of {name}"), &tasks, &task_ids, task_ids.len());
     }
 }
 

@@ -15,7 +15,9 @@ use super::{Canvas, logs};
 use crate::model::activity::Event;
 use crate::model::{ListId, Model};
 use crate::rows::lists::monitoring::audit;
-use crate::rows::lists::services::tasks::{TimeLines, event_bars, file_read_state, file_state, task_status};
+use crate::rows::lists::services::tasks::{
+    TimeLines, event_bars, file_read_state, file_state, rotations_table, task_status,
+};
 use crate::rows::{Row, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Column, Text, accent, bad, below, dim, key, plain, strong};
@@ -26,13 +28,20 @@ const MAX_RECORDS_SEARCHED: usize = 5_000;
 const MIN_ACTIVITY_HEIGHT: u16 = TITLE_HEIGHT + 2;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let rotations_height = list::full_height(model, ListId::Rotations).min(area.height / 2);
+    let has_rotations = !model.cluster.rotations.is_empty();
+    let rotations_height =
+        if has_rotations { list::full_height(model, ListId::Rotations).min(area.height / 2) } else { TITLE_HEIGHT };
     let tasks_height = list::full_height(model, ListId::Tasks);
     let [rotations_area, tasks_area] = split_by_heights(
         area,
         [Height::between(table_height(2), rotations_height), Height::between(table_height(3), tasks_height)],
     );
-    list::draw(canvas, rotations_area, model, ListId::Rotations, "Rotations", Text::default());
+    if has_rotations {
+        list::draw(canvas, rotations_area, model, ListId::Rotations, "Rotations", Text::default());
+    } else {
+        let hint = rotations_table(model).empty_message.styled();
+        canvas.focusable_section(rotations_area, strong("Rotations"), hint, list::is_focused(model, ListId::Rotations));
+    }
 
     let legend = if model.cluster.tasks.is_empty() {
         Text::default()

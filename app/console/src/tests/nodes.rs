@@ -106,3 +106,12 @@ fn a_worker_whose_tasks_have_no_files_lists_them() {
     play.open(ScreenId::Nodes).last_row();
     play.shows("| api.");
 }
+
+#[test]
+fn without_a_leader_the_connected_manager_is_still_answering() {
+    let mut play = showing(cluster());
+    play.model.leadership.gone_since_ms = Some(NOW);
+    let screen = play.screen();
+    let says = |name, words| screen.lines().any(|line| line.contains(name) && line.contains(words));
+    assert!(says("mgr-1", "answering") && says("mgr-2", "was ready"), "{screen}");
+}

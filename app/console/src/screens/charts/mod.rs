@@ -16,7 +16,7 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::Task;
 
 use super::{Canvas, preview, rotation, secret, service, tasks};
-use crate::model::{ListId, Model, ScreenId};
+use crate::model::{ListId, Model, ScreenId, group_name};
 use crate::rows::lists::secrets::prefixes;
 use crate::rows::{Selection, selection};
 
@@ -56,6 +56,9 @@ pub fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
             if let Some(rotation) = model.cluster.rotations.get(row.key) {
                 rotation::draw_preview(canvas, area, model, rotation);
             }
+        }
+        ListId::Tasks if let Some(stack) = group_name(row.key) => {
+            service::draw_stack_of_tasks(canvas, area, model, stack);
         }
         ListId::Tasks
         | ListId::NodeTasks

@@ -3,19 +3,19 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use wardroom_api::v1::{Availability, FileRecord, FileRecordState, Node, NodeState, Reading, Role, Service};
+use wardroom_api::v1::{Availability, FileRecord, FileRecordState, Node, NodeState, Reading, Role, Service, Task};
 use wardroom_view::managers::{LAG_WARNING_ENTRIES, Manager, managers};
 use wardroom_view::order::Natural;
 use wardroom_view::{Backend, Capabilities, format, history, members, secrets, time};
 
 use crate::input::{char_key, ctrl};
-use crate::model::{Model, ScreenId, Tab};
+use crate::model::{Link, Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::{files, raft, uptime};
 use crate::rows::lists::services::tasks;
-use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Status, Table};
+use crate::rows::{Cell, Columns, Description, Destination, Fold, Row, Status, Table, by_stack};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
 use crate::widgets::{Column, Text, accent, bad, dim, good, plain, styled, warning};
@@ -65,7 +65,10 @@ pub static TASKS: Description = Description {
     details: tasks::details,
     open: Destination::service,
     actions: &[SET_AVAILABILITY, PROMOTE_OR_DEMOTE, actions::BREAK_NODE],
-    ..Description::new(|model| tasks::table_by_stack(model, |task| task.node_id == model.screen().object_id(), None))
+    ..Description::new(|model| {
+        let is_listed = |task: &Task| task.node_id == model.screen().object_id();
+        tasks::table_by_stack(model, is_listed, None, by_stack::full_height(model))
+    })
 };
 
 pub static JOINED: Description = Description {
@@ -111,6 +114,10 @@ fn node_status(model: &Model, node: &Node) -> Status {
         (NodeState::Ready, Availability::Drain) => Status::new(symbol::WAITING, Tone::Warning, "drained"),
         (NodeState::Ready, Availability::Pause) => Status::new(symbol::WAITING, Tone::Warning, "no new tasks"),
         (NodeState::Ready, _) if model.stale_since_ms().is_some() => {
+            // Without a leader, only the manager that the console talks to is known to be up.
+            if model.link == Link::Live && model.connected_manager.as_ref() == Some(&node.id) {
+                return Status::new(symbol::WAITING, Tone::Warning, "answering");
+            }
             Status::new(symbol::UNKNOWN, Tone::Dim, "was ready")
         }
         (NodeState::Ready, _) => Status::new(symbol::GOOD, Tone::Good, "ready"),

@@ -9,7 +9,7 @@ use wardroom_api::v1::{Executor, Grant, OnChange, Reload, RotationProgress, Serv
 use wardroom_view::copies::swarm;
 use wardroom_view::order::Natural;
 use wardroom_view::service_status::{self, ServiceStatus};
-use wardroom_view::{access, format, grants, members, rotations, secrets, time};
+use wardroom_view::{format, grants, members, rotations, secrets, time};
 
 use crate::input::{char_key, ctrl};
 use crate::model::size::{WIDE, WIDEST, lists_width};
@@ -220,7 +220,7 @@ fn is_tree(model: &Model, list: &List) -> bool {
 }
 
 /// Sets the rows of the list of services. If there are many services, those in a collapsed stack are hidden, unless
-/// they have failed or are marked. The stack of the selected service is expanded.
+/// they have failed or are marked. The stack of the selected service is expanded, and at first as many as fit.
 fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let previous_selection = list.selected.clone();
     filtering::set_rows(model, id, list, max_rows);
@@ -229,6 +229,11 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
         return;
     }
 
+    if previous_selection.is_none() {
+        let sizes = model.screen_cache.stacks.iter().map(|(name, stack)| (name, stack.services.len()));
+        let closed_height = list.total - sizes.clone().map(|(_, size)| size).sum::<usize>();
+        list.open_folds_that_fit(sizes, usize::from(model.size.height / 2).saturating_sub(closed_height));
+    }
     if let Some(selected_id) = previous_selection
         && let Some(stack_key) = stack_row_key(model, &selected_id)
     {
@@ -312,8 +317,7 @@ impl Replicas {
             // A global service has no number of replicas. It has one task on each eligible node.
             _ => active_tasks.clone().count(),
         };
-        let known_tasks = active_tasks.filter(|task| !tasks::is_state_unknown(model, task));
-        let running = known_tasks.filter(|task| members::is_task_running(&model.cluster, task)).count();
+        let running = active_tasks.filter(|task| tasks::is_known_to_run(model, task)).count();
         Self { running, desired }
     }
 
@@ -401,7 +405,8 @@ pub fn image_name(service: &Service) -> Option<&str> {
 /// Builds the row of a stack, which sums up its services. If the stack can be folded, the row also shows their tasks
 /// and the number of their secrets.
 fn stack_cells(model: &Model, all_tasks: &TasksByService<'_>, name: &str) -> Option<Vec<Cell>> {
-    let services = stacks::services(model, model.screen_cache.stacks.get(name)?);
+    let stack = model.screen_cache.stacks.get(name)?;
+    let services = stacks::services(model, stack);
     let mut total = Replicas { running: 0, desired: 0 };
     for service in &services {
         let replicas = Replicas::count(model, service, tasks_of(all_tasks, service));
@@ -417,10 +422,9 @@ fn stack_cells(model: &Model, all_tasks: &TasksByService<'_>, name: &str) -> Opt
     };
     let arrow = if list.open_folds.contains(&key) { symbol::DOWN } else { symbol::RIGHT };
     let tasks: Vec<&Task> = services.iter().flat_map(|service| tasks_of(all_tasks, service)).copied().collect();
-    let secret_ids: BTreeSet<&str> = services.iter().copied().flat_map(access::granted_secret_ids).collect();
-    let mut counts = format::count(secret_ids.len(), "secret");
+    let mut counts = format::count(stack.secret_count, "secret");
     if model.size.width >= WIDE {
-        counts = format!("{counts} in {}", format::count(services.len(), "service"));
+        counts = format!("{counts}, {}", format::count(services.len(), "service"));
     }
     Some(cells![
         dim(format!("{arrow} ")) + strong(name),

@@ -1,6 +1,10 @@
 //! Describes the stacks, which appear as group headings in the list of services.
 
+use std::collections::BTreeSet;
+
+use wardroom_api::teams::STACK_LABEL;
 use wardroom_api::v1::Service;
+use wardroom_view::access;
 use wardroom_view::format::{self, stack_name};
 use wardroom_view::order::Natural;
 
@@ -41,11 +45,20 @@ pub static STACKS: Description = Description {
     ..Description::new(service::table)
 };
 
-/// Collects the services and secrets of each stack in the screen cache.
+/// Collects the services of each stack in the screen cache, and its secrets: those that it shares, then its own.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     for service in model.cluster.services.values() {
         let Some(stack) = stack_name(service) else { continue };
         screen_cache.stacks.entry(stack.to_owned()).or_default().services.push(service.id.clone());
+    }
+    for (name, stack) in &mut screen_cache.stacks {
+        let mut shared: BTreeSet<&str> =
+            services(model, stack).into_iter().flat_map(access::granted_secret_ids).collect();
+        shared.retain(|id| {
+            model.cluster.secrets.get(*id).is_some_and(|secret| secret.labels.get(STACK_LABEL) != Some(name))
+        });
+        stack.secret_count = shared.len();
+        stack.secrets = shared.into_iter().take(SECRETS_LISTED).map(str::to_owned).collect();
     }
     for (id, entry) in model.secrets.iter() {
         let Some(name) = &entry.stack else { continue };

@@ -12,7 +12,7 @@ use wardroom_view::{format, history, members, rotations, secrets, time};
 
 use crate::model::activity::{Event, HOUR_MS};
 use crate::model::{Model, ScreenId};
-use crate::rows::by_stack::{self, ByStack};
+use crate::rows::by_stack::ByStack;
 use crate::rows::details::{Details, Properties};
 use crate::rows::lists::actions;
 use crate::rows::lists::cluster::files;
@@ -28,7 +28,8 @@ pub static TASKS: Description = Description {
     open: Destination::service,
     ..Description::new(|model| {
         let time_lines = TimeLines::new(model, model.cluster.services.values(), model.size.width);
-        table_by_stack(model, |_| true, Some(time_lines))
+        let height = model.size.height.saturating_sub(OTHER_LINES);
+        table_by_stack(model, |_| true, Some(time_lines), height.into())
     })
 };
 
@@ -52,6 +53,8 @@ const TIME_LINE_MIN: u16 = 14;
 const OTHER_COLUMNS_WIDTH: u16 = 60;
 /// Long task names are shortened to fit the table, but never to less than this width.
 const NAME_MIN: usize = 26;
+/// The lines of the Tasks screen that open stacks leave to the frame, the rotations and the preview.
+const OTHER_LINES: u16 = 14;
 /// The title of the time line column.
 pub const TIME_LINE: &str = "TIMELINE";
 
@@ -88,11 +91,12 @@ pub fn table<'a>(model: &'a Model, is_listed: impl Fn(&Task) -> bool + 'a, time_
     build_table(model, is_listed, short_name, time_lines)
 }
 
-/// Like [`table`], for tasks of any service, which are listed below their stacks.
+/// Like [`table`], for tasks of any service, which are listed below their stacks. Open stacks may fill `height`.
 pub fn table_by_stack<'a>(
     model: &'a Model,
     is_listed: impl Fn(&Task) -> bool + Copy + 'a,
     time_lines: Option<TimeLines>,
+    height: usize,
 ) -> Table<'a> {
     let view = &model.cluster;
     let stack_of = |id: &str| {
@@ -106,12 +110,7 @@ pub fn table_by_stack<'a>(
         stack_summary(model, &tasks.filter(|task| !has_stopped(model, task) && is_listed(task)).collect::<Vec<_>>())
     };
     let name_width = max_name_width(model);
-    let by_stack = ByStack {
-        stack_of: Box::new(stack_of),
-        summary: Box::new(summary),
-        name_width,
-        height: by_stack::full_height(model),
-    };
+    let by_stack = ByStack { stack_of: Box::new(stack_of), summary: Box::new(summary), name_width, height };
     let name = |task: &Task| plain(format::with_hostnames(view, &task.name));
     build_table(model, is_listed, name, time_lines).with_stacks(by_stack)
 }
@@ -119,8 +118,13 @@ pub fn table_by_stack<'a>(
 /// Says how many of a stack's tasks are running, on how many workers, and how many of their files are verified.
 fn stack_summary(model: &Model, tasks: &[&Task]) -> Vec<Text> {
     let running_count = tasks.iter().filter(|task| task_status(model, task).tone == Tone::Good).count();
+    let unknown_count = tasks.iter().filter(|task| is_state_unknown(model, task)).count();
     let state = if running_count == tasks.len() {
         good(symbol::GOOD) + plain(format!(" {} running", format::number(running_count)))
+    } else if unknown_count > 0 {
+        // A total would count both an unreachable task and its replacement.
+        let running = format::number(tasks.iter().filter(|task| is_known_to_run(model, task)).count());
+        warning(format!("{} {running} running, {} unknown", symbol::UNKNOWN, format::number(unknown_count)))
     } else {
         warning(format!("{} {} of {}", symbol::WARNING, format::number(running_count), format::number(tasks.len())))
     };
@@ -244,6 +248,10 @@ pub fn is_state_unknown(model: &Model, task: &Task) -> bool {
     // It is the managers that mark a task as orphaned. It has ended only if its worker has been back since.
     let is_orphan = task.state() == TaskState::Orphaned && task.state_since_ms >= node.state_since_ms;
     (task.state() <= TaskState::Running || is_orphan) && members::is_node_unreachable(&model.cluster, node)
+}
+
+pub fn is_known_to_run(model: &Model, task: &Task) -> bool {
+    format::is_active(task) && task.state() == TaskState::Running && !is_state_unknown(model, task)
 }
 
 pub fn task_status(model: &Model, task: &Task) -> Status {
