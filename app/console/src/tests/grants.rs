@@ -75,7 +75,8 @@ fn granted_secrets_come_first_and_the_others_can_be_granted() {
 #[test]
 fn a_secret_beyond_the_listed_ones_is_reached_by_a_filter_and_from_its_menu() {
     let mut play = showing((120, 40), with_more(3_000, 0));
-    assert_eq!(play.rows().len(), 205);
+    assert_eq!(play.rows().len(), 6, "the secrets without a grant are folded");
+    assert_eq!(play.last_row().enter().rows().len(), 206);
     play.last_row().shows("2,801 more without a grant; / finds them");
     play.filter("smtp").keys(" ").back().shows("Who can read smtp_key");
     play.open(ScreenId::Secrets).filter("a_2999").act("who can read it").shows("Who can read a_2999");
@@ -156,7 +157,7 @@ fn a_click_selects_a_secret() {
 fn the_selected_cell_is_shown_at_every_size() {
     for size in [(40, 10), (41, 13), (60, 17), (77, 35), (80, 24), (110, 30), (250, 70)] {
         let mut play = showing(size, with_more(40, 12));
-        play.keys(&"<right>".repeat(15)).last_row().keys(" ").shows("[+]");
+        play.keys(&"<right>".repeat(15)).last_row().enter().last_row().keys(" ").shows("[+]");
     }
 }
 

@@ -1,7 +1,7 @@
 //! Lays out the services as the columns of the matrix, and draws their names.
 //!
 //! If there are few services, each column has a name above it. Otherwise the columns are narrow and grouped below the
-//! name of their stack, and only the services that have the selected secret are named.
+//! name of their stack, and mainly the services of the selected stack are named.
 
 use std::collections::BTreeSet;
 use std::ops::Range;
@@ -26,6 +26,10 @@ const MAX_LABELS: usize = 32;
 /// The least and the greatest distance between columns that are grouped by stack.
 const GROUPED_COLUMN_DISTANCE: usize = 2;
 const MAX_GROUPED_COLUMN_DISTANCE: usize = 8;
+/// With this width, the name of a folded stack is recognizable above its column, and needs no label.
+const FOLDED_NAME_WIDTH: usize = 8;
+/// The services of other stacks than the selected one are named if the selected row has at most this many grants.
+const FEW_GRANTS: usize = 8;
 /// The extra gap in the grant matrix between the service columns of one stack and those of the next.
 const STACK_GAP: usize = 1;
 /// The width that is kept free on the right to count the services that are scrolled out of view.
@@ -125,9 +129,14 @@ impl<'a> Columns<'a> {
             all_fit || selected.is_some_and(|selected| stack.iter().any(|service| service.id == selected.id))
         };
 
-        // Spare width spreads the columns, so that more names fit above them.
-        let column_count: usize = stacks.iter().map(|stack| if is_open(stack) { stack.len() } else { 1 }).sum();
-        let distance = view_width.saturating_sub(stacks.len() * STACK_GAP) / column_count.max(1);
+        // Spare width goes to the names of the folded stacks first. The rest spreads the other columns, so that more
+        // names fit above them.
+        let open_count: usize = stacks.iter().filter(|stack| is_open(stack)).map(|stack| stack.len()).sum();
+        let folded_count = stacks.iter().filter(|stack| !is_open(stack)).count();
+        let width = view_width.saturating_sub(stacks.len() * STACK_GAP);
+        let folded_width = width.saturating_sub(open_count * GROUPED_COLUMN_DISTANCE) / folded_count.max(1);
+        let folded_width = folded_width.clamp(GROUPED_COLUMN_DISTANCE, 2 * FOLDED_NAME_WIDTH);
+        let distance = width.saturating_sub(folded_count * folded_width) / open_count.max(1);
         let distance = distance.clamp(GROUPED_COLUMN_DISTANCE, MAX_GROUPED_COLUMN_DISTANCE);
         // Compute the offset of each column as if the screen were wide enough for all of them.
         let mut columns: Vec<(usize, &[&Service])> = Vec::new();
@@ -137,7 +146,7 @@ impl<'a> Columns<'a> {
             is_open_service.resize(is_open_service.len() + stack.len(), is_open(stack));
             for members in stack.chunks(if is_open(stack) { 1 } else { stack.len() }) {
                 columns.push((total_width, members));
-                total_width += distance;
+                total_width += if is_open(stack) { distance } else { folded_width };
             }
             total_width += STACK_GAP;
         }
@@ -229,7 +238,7 @@ impl<'a> Columns<'a> {
         // Folded stacks come before single services.
         ungranted_columns.sort_by_key(|column| self.visible[*column].services.len() == 1);
         let other_columns = granted_columns.iter().copied().chain(ungranted_columns);
-        let other_columns = other_columns.filter(|column| !self.is_selected(*column)).take(MAX_LABELS);
+        let other_columns = other_columns.filter(|column| self.wants_label(*column, granted_columns)).take(MAX_LABELS);
         let names = self.selected.into_iter().chain(other_columns).map(|column| Name {
             column,
             x: self.visible[column].x,
@@ -243,6 +252,28 @@ impl<'a> Columns<'a> {
             self.draw_stack_names(canvas, stacks_y, granted_columns);
             self.draw_hidden_counts(canvas, stacks_y);
         }
+    }
+
+    /// Whether a column other than the selected one should be named. A few names here and there would only be noise.
+    fn wants_label(&self, index: usize, granted_columns: &BTreeSet<usize>) -> bool {
+        let column = &self.visible[index];
+        if column.services.len() > 1 {
+            return self.stack_name_width(index..index + 1) < FOLDED_NAME_WIDTH;
+        }
+        let is_in_selected_stack =
+            self.selected.is_some_and(|selected| self.visible[selected].stack() == column.stack());
+        let has_rare_grant = granted_columns.len() <= FEW_GRANTS && granted_columns.contains(&index);
+        !self.is_selected(index) && (is_in_selected_stack || has_rare_grant)
+    }
+
+    /// The width for the name of the stack that has these columns. It ends before the next stack.
+    fn stack_name_width(&self, columns: Range<usize>) -> usize {
+        let end_x = match self.visible.get(columns.end) {
+            Some(next) => next.x - 1,
+            None if self.hidden_right > 0 => self.visible[columns.end - 1].x + to_u16(GROUPED_COLUMN_DISTANCE),
+            None => self.area.right().saturating_sub(MARGIN),
+        };
+        end_x.saturating_sub(self.visible[columns.start].x).into()
     }
 
     /// Returns the service name to show above a column. If the columns are grouped by stack, the stack's prefix is
@@ -298,13 +329,10 @@ impl<'a> Columns<'a> {
         for stack in self.visible.chunk_by(|a, b| a.stack() == b.stack()) {
             let columns = first_column..first_column + stack.len();
             first_column = columns.end;
-            let has_grant = granted_columns.range(columns).next().is_some();
+            let has_grant = granted_columns.range(columns.clone()).next().is_some();
 
-            // A folded stack shows as much of its name as fits before the next column.
             let last_x = stack[stack.len() - 1].x;
-            let end_x =
-                self.visible.get(first_column).map_or(last_x + to_u16(GROUPED_COLUMN_DISTANCE), |next| next.x - 1);
-            let width = usize::from(end_x - stack[0].x);
+            let width = self.stack_name_width(columns);
             let name = SafeText::new(stack[0].stack().unwrap_or("no stack")).cut(width);
             // The horizontal line starts one space after the name, and ends above the stack's last column.
             let rule_start = name.width() + 1;
@@ -332,13 +360,13 @@ impl<'a> Columns<'a> {
     }
 }
 
-/// Returns how many lines the service names may use when the columns are grouped by stack. That is about a sixth of the
+/// Returns how many lines the service names may use when the columns are grouped by stack. That is about a fifth of the
 /// area's height.
 fn name_lines_when_grouped(area: Rect) -> u16 {
     const MIN_HEIGHT_FOR_TWO_LINES: u16 = 10;
-    const MAX_LINES: u16 = 4;
+    const MAX_LINES: u16 = 6;
 
-    if area.height < MIN_HEIGHT_FOR_TWO_LINES { 1 } else { (area.height / 6).clamp(2, MAX_LINES) }
+    if area.height < MIN_HEIGHT_FOR_TWO_LINES { 1 } else { (area.height / 5).clamp(2, MAX_LINES) }
 }
 
 /// Returns the range of x coordinates within which the service names above the matrix must stay.

@@ -207,7 +207,7 @@ fn name_column_width(area: Rect, model: &Model, secrets: &List) -> u16 {
     let nearby_keys = secrets.keys.iter().skip(first_nearby_row).take(2 * page_height);
     let widest_name = nearby_keys.map(|key| row_name(model, secrets, key, usize::MAX).width()).max().unwrap_or(0);
 
-    to_u16(widest_name).max(MIN_NAME_WIDTH).min(area.width * 3 / 10)
+    to_u16(widest_name).max(MIN_NAME_WIDTH).min(area.width / 3)
 }
 
 /// Builds the matrix rows for these row keys. It visits only the services that have a grant, or a change marked by the

@@ -106,7 +106,12 @@ fn draw_group(canvas: &mut Canvas<'_>, area: Rect, model: &Model, prefix: &str, 
     let mut rows = Vec::new();
     for secret in &secrets[..visible_count] {
         let short_name = secret.name.strip_prefix(prefix).unwrap_or_default();
-        rows.push(vec![plain(short_name), dim(model.states.granted_service_names(&secret.id))]);
+        let services = model.states.granted_service_names(&secret.id);
+        let names = Vec::from_iter(services.split(", ").map(|name| name.strip_prefix(prefix).unwrap_or(name)));
+        rows.push(vec![
+            plain(short_name),
+            dim(format!("{}: {}", format::count(names.len(), "service"), names.join(", "))),
+        ]);
     }
     if visible_count < secrets.len() {
         rows.push(vec![dim(format!("{} more", format::number(secrets.len() - visible_count)))]);

@@ -16,12 +16,12 @@ use crate::rows::lists::secrets::readers::{self, Delivery, Reader};
 use crate::rows::lists::services::grants::people::{self, Kind, Person};
 use crate::rows::lists::services::service::files_heading;
 use crate::screens::Canvas;
-use crate::screens::parts::layout::{HEADINGS_HEIGHT, MARGIN, blank_line_if, scroll_offset};
-use crate::screens::parts::text::horizontal_rule;
+use crate::screens::parts::layout::{HEADINGS_HEIGHT, MARGIN, blank_line_if, scroll_offset, wrap_width};
+use crate::screens::parts::text::{first_that_fits, horizontal_rule};
 use crate::theme::{Tint, Tone, symbol};
 use crate::widgets::{Column, Text, bad, below, dim, line, names, plain, strong, styled, table, to_u16, warning};
 
-/// The maximum width of the secret's name, and of the column with the names of people.
+/// The maximum width of the column with the names of people.
 const MAX_NAME_WIDTH: usize = 28;
 /// The minimum width of the horizontal line after a service or file name, as in `web ── db_password`, with its spaces.
 const CONNECTOR_WIDTH: usize = 4;
@@ -59,11 +59,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     // A narrow screen has no room for the secret's name and version at the root of the tree, so the version goes into
     // the heading instead.
     let has_root = area.width >= WIDE;
-    let mut note = reader_counts(&readers, &people);
-    if !has_root {
-        note = current_version(secret) + "   ".into() + note;
-    }
-    let inner = canvas.section(area, format!("Who can read {}", secret.name), note);
+    let title = format!("Who can read {}", secret.name);
+    let version = if has_root { Text::default() } else { current_version(secret) + "   ".into() };
+    let notes = [&people[..], &[]].map(|people| version.clone() + reader_counts(&readers, people));
+    let note = first_that_fits(notes, wrap_width(area).saturating_sub(title.len() + CONNECTOR_WIDTH));
+    let inner = canvas.section(area, title, note.unwrap_or(version));
 
     let people_branches = people_branches(&people);
     // In the detailed form, each file takes a line per task, but at least two, because its permissions are shown below
@@ -77,7 +77,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
         return;
     }
 
-    let (root, root_heading) = if has_root { (root_label(secret), "SECRET") } else { (Text::default(), "") };
+    let (root, root_heading) =
+        if has_root { (root_label(secret, area.width), "SECRET") } else { (Text::default(), "") };
     let trunk_width = trunk_x(&root) + CONNECTOR_WIDTH;
     let trunk_heading = format!("{root_heading:<trunk_width$}");
     let file_heading = files_heading(readers.iter().map(|reader| (reader.service, reader.grant)));
@@ -115,8 +116,9 @@ fn reader_counts(readers: &[Reader<'_>], people: &[Person]) -> Text {
     dim(format!("{}, {}{people}", format::count(services.len(), "service"), format::count(tasks.len(), "task")))
 }
 
-fn root_label(secret: &Secret) -> Text {
-    let name = names::shortened(&secret.name, MAX_NAME_WIDTH);
+fn root_label(secret: &Secret, screen_width: u16) -> Text {
+    let name = names::split_stack(secret).map_or(secret.name.as_str(), |(_, name)| name);
+    let name = names::shortened(name, usize::from(screen_width) * 3 / 10);
     plain(" ") + strong(name) + " ".into() + current_version(secret) + " ".into()
 }
 
@@ -218,8 +220,8 @@ fn detailed_branches(model: &Model, readers_by_file: &[&[Reader<'_>]], widths: W
     branches
 }
 
-/// Builds the branches of the compact tree: a single row for each service and file name, followed by the people. If
-/// they need more than `height` lines, some are left out, and the last line says how many.
+/// Builds the branches of the compact tree: a single row for each service and file name, followed by the people. The
+/// rows of a stack share a branch, and are listed if there is room. The last line says how many rows are left out.
 fn compact_branches(
     model: &Model,
     secret: &Secret,
@@ -227,27 +229,59 @@ fn compact_branches(
     people: Vec<Branch>,
     height: usize,
 ) -> Vec<Branch> {
-    let total = readers_by_file.len() + people.len();
-    let has_more_note = total > height;
+    let groups: Vec<_> = readers_by_file.chunk_by(|a, b| stack_of(a).is_some() && stack_of(a) == stack_of(b)).collect();
+    let open_height = readers_by_file.len() + groups.iter().filter(|group| group.len() > 1).count();
+    let has_more_note = open_height + people.len() > height;
     let line_count = if has_more_note { height - 1 } else { height };
     // People get at least a third of the lines, so that a large number of services does not hide them.
-    let lines_for_people = (line_count / 3).max(line_count.saturating_sub(readers_by_file.len()));
-    let visible_people = people.len().min(lines_for_people);
-    let visible_files = readers_by_file.len().min(line_count - visible_people);
-    let selected_file = readers_by_file.iter().position(|file_readers| is_service_selected(model, file_readers));
+    let visible_people = people.len().min((line_count / 3).max(line_count.saturating_sub(open_height)));
+    let visible_groups = groups.len().min(line_count - visible_people);
+    let selected_file = |group: &[&[Reader<'_>]]| group.iter().position(|readers| is_service_selected(model, readers));
+    let selected_group = groups.iter().position(|group| selected_file(group).is_some());
 
+    // The selected service's stack gets the spare lines first.
+    let spare_lines = line_count - visible_people - visible_groups;
+    let selected_lines = selected_group.map(|index| groups[index].len()).filter(|count| *count > 1).unwrap_or(0);
+    let mut other_lines = spare_lines.saturating_sub(selected_lines);
+    let mut hidden_count = readers_by_file.len() + people.len() - visible_people;
     let mut branches = Vec::new();
-    for file_readers in readers_by_file.iter().skip(scroll_offset(selected_file, visible_files)).take(visible_files) {
-        let is_selected = is_service_selected(model, file_readers);
-        let rows = vec![compact_row(model, secret, file_readers, is_selected)];
-        branches.push(Branch { rows, is_selected, is_dashed: false });
+    for group in groups.iter().skip(scroll_offset(selected_group, visible_groups)).take(visible_groups) {
+        let selected = selected_file(group);
+        let mut rows = Vec::new();
+        if let [readers] = group {
+            rows.push(compact_row(model, secret, readers, None));
+            hidden_count -= 1;
+        } else {
+            let count = group.len().min(if selected.is_some() { spare_lines } else { other_lines });
+            if selected.is_none() {
+                other_lines -= count;
+            }
+            rows.push(stack_row(model, secret, group));
+            let listed = group.iter().skip(scroll_offset(selected, count)).take(count);
+            rows.extend(listed.map(|readers| compact_row(model, secret, readers, stack_of(readers))));
+            hidden_count -= count;
+        }
+        branches.push(Branch { rows, is_selected: selected.is_some(), is_dashed: false });
     }
     branches.extend(people.into_iter().take(visible_people));
     if has_more_note {
-        let note = dim(format!("and {} more: d lists all", format::number(total - visible_files - visible_people)));
+        let note = dim(format!("and {} more: d lists all", format::number(hidden_count)));
         branches.push(Branch { rows: vec![vec![note]], is_selected: false, is_dashed: false });
     }
     branches
+}
+
+fn stack_of<'a>(file_readers: &[Reader<'a>]) -> Option<&'a str> {
+    format::stack_name(file_readers[0].service)
+}
+
+/// Builds the row that sums up the services of one stack.
+fn stack_row(model: &Model, secret: &Secret, readers_by_file: &[&[Reader<'_>]]) -> Vec<Text> {
+    let mut readers = readers_by_file.concat();
+    readers.retain(|reader| reader.in_swarm.is_none());
+    let mut row = vec![strong(stack_of(readers_by_file[0]).unwrap_or_default())];
+    row.extend(reader_summary::cells(model, secret, &readers));
+    row
 }
 
 /// The branches for people. People who have access for the same reason share a branch, as long as their names fit.
@@ -348,10 +382,13 @@ fn task_cells(model: &Model, reader: &Reader<'_>, name_width: usize) -> Vec<Text
     ]
 }
 
-/// Builds one row that summarizes all tasks of a service that get the secret under the same file name.
-fn compact_row(model: &Model, secret: &Secret, file_readers: &[Reader<'_>], is_selected: bool) -> Vec<Text> {
-    let name = names::shortened(format::service_name(file_readers[0].service), usize::from(model.size.width) / 3);
-    let mut row = vec![if is_selected { strong(name) } else { plain(name) }];
+/// Builds one row that summarizes all tasks of a service that get the secret under the same file name. `stack` is
+/// the stack below whose row it is listed.
+fn compact_row(model: &Model, secret: &Secret, file_readers: &[Reader<'_>], stack: Option<&str>) -> Vec<Text> {
+    let name = format::strip_stack_prefix(stack, format::service_name(file_readers[0].service));
+    let name = names::shortened(name, usize::from(model.size.width) / 3);
+    let indent = plain(if stack.is_some() { "  " } else { "" });
+    let mut row = vec![indent + if is_service_selected(model, file_readers) { strong(name) } else { plain(name) }];
     row.extend(reader_summary::cells(model, secret, file_readers));
     row
 }

@@ -7,7 +7,6 @@ use std::rc::Rc;
 
 use wardroom_api::CONFIG;
 use wardroom_api::v1::{Secret, Service};
-use wardroom_spec::compose::NAMESPACE_LABEL;
 use wardroom_view::access::history;
 use wardroom_view::order::Natural;
 use wardroom_view::{Capabilities, format, secrets};
@@ -24,15 +23,18 @@ use crate::rows::lists::secrets::readers::{self, Reader};
 use crate::rows::lists::secrets::search;
 use crate::rows::lists::services::service;
 use crate::rows::{Columns, Description, Destination, Row, Selection, Table};
-use crate::widgets::{Column, Text, dim, plain};
+use crate::widgets::{Column, Text, dim, names, plain};
 
 /// The grant matrix lists at most this many secrets that no service may read. The user can find the others with a
 /// filter.
 const UNGRANTED_MAX: usize = 200;
-/// If at least this many secrets are granted, secrets with the same prefix are folded into groups.
+/// If at least this many secrets are granted, secrets with the same prefix are folded into groups. If this many are
+/// not, those are folded into one row.
 const SECRETS_TO_GROUP_MIN: usize = 20;
+/// Fewer secrets are grouped too, if their stack makes a name longer than this.
+const NAME_WIDTH_MAX: usize = 24;
 /// The minimum number of granted secrets that must share a name prefix to be folded into a group.
-const GROUP_MIN: usize = 3;
+const GROUP_MIN: usize = 2;
 
 pub static SERVICES: Description = Description {
     tabs: &[Tab::new(5, "Grants", ScreenId::Grants).aliases(&["access", "matrix"])],
@@ -145,8 +147,10 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
             service_ids.insert(service.id.clone());
         }
     }
-    let granted_secret_count = index.services.len();
-    if granted_secret_count >= SECRETS_TO_GROUP_MIN {
+    let mut granted = index.services.keys().filter_map(|id| model.cluster.secrets.get(id));
+    if index.services.len() >= SECRETS_TO_GROUP_MIN
+        || granted.any(|secret| secret.name.len() > NAME_WIDTH_MAX && names::split_stack(secret).is_some())
+    {
         group_by_prefix(model, index);
     }
 }
@@ -169,9 +173,9 @@ fn group_by_prefix(model: &Model, index: &mut GrantIndex) {
 /// secret's stack, as in `shop_db_password`, that is the prefix. Otherwise it is the first word of the name.
 fn name_prefix(secret: &Secret) -> Option<&str> {
     let name = &secret.name;
-    let separator_index = match secret.labels.get(NAMESPACE_LABEL) {
-        Some(stack) if name.starts_with(&format!("{stack}_")) => stack.len(),
-        _ => name.find(['.', '_', '-', '/'])?,
+    let separator_index = match names::split_stack(secret) {
+        Some((stack, _)) => stack.len(),
+        None => name.find(['.', '_', '-', '/'])?,
     };
     Some(&name[..=separator_index])
 }
@@ -263,7 +267,8 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
 /// Returns the row keys of the secrets that are granted to some service: first the ungrouped ones, then the groups with
 /// a common name prefix.
 ///
-/// It also records each group in `list.folds`, and opens the group that contains the selected secret.
+/// It also records each group in `list.folds`, and opens the group that contains the selected secret. At first,
+/// it opens as many as fit.
 fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
     if let Some(selected_id) = &list.selected
@@ -274,6 +279,10 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
 
     let ungrouped = secrets_by_name(model, index.services.keys().filter(|id| !index.prefixes.contains_key(*id)));
     let mut keys: Vec<String> = ungrouped.into_iter().map(|secret| secret.id.clone()).collect();
+    if list.selected.is_none() {
+        let free_lines = usize::from(model.size.height * 3 / 8).saturating_sub(keys.len() + index.groups.len() + 1);
+        list.open_folds_that_fit(index.groups.iter().map(|(prefix, ids)| (prefix, ids.len())), free_lines);
+    }
     for (prefix, ids) in &index.groups {
         let key = group_key(prefix);
         keys.push(key.clone());
@@ -288,14 +297,15 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
 
 /// Returns the row keys of the secrets that no service may read, up to `UNGRANTED_MAX` of them.
 ///
-/// If the granted secrets are shown in groups, the ungranted ones are collapsed behind one summary row, whose content
-/// is stored in `list.folded_rows`. The selected secret is always listed, and so is any secret whose grant the user
-/// has toggled but not applied yet (`model.staged`).
+/// If they are many, or the granted secrets are shown in groups, they are collapsed behind one summary row, whose
+/// content is stored in `list.folded_rows`. The selected secret is always listed, and so is any secret whose grant the
+/// user has toggled but not applied yet (`model.staged`).
 fn ungranted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let index = &model.screen_cache.grants;
     // `index.services` has one entry for each granted secret, under the secret's id.
     let ungranted_count = model.secrets.ids.len().saturating_sub(index.services.len());
-    let has_fold = ungranted_count > 0 && !index.groups.is_empty();
+    let are_many = ungranted_count >= SECRETS_TO_GROUP_MIN && !index.services.is_empty();
+    let has_fold = are_many || (ungranted_count > 0 && !index.groups.is_empty());
     let mut keys = Vec::new();
     if has_fold {
         list.folded_rows = Some(Folded::without_time(ungranted_count));
