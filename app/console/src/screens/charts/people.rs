@@ -7,7 +7,7 @@ use crate::model::size::WIDEST;
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::{people, teams};
 use crate::rows::selection;
-use crate::screens::parts::layout::{BLANK_LINE, first_lines, free_space, split_columns};
+use crate::screens::parts::layout::{BLANK_LINE, first_lines, split_columns};
 use crate::screens::parts::{details, list};
 use crate::screens::{Canvas, preview, tasks};
 use crate::widgets::{Text, below, dim};
@@ -17,6 +17,9 @@ use crate::widgets::{Text, below, dim};
 const MAX_HEIGHT_FOR_FULL_LIST: u16 = 20;
 /// The height of the note below the list, which says who is an admin without being listed, such as root.
 const ADMINS_LINE_HEIGHT: u16 = 1;
+/// The lines that are kept free for what follows the tree of services and secrets.
+const TREE_NOTES_HEIGHT: u16 = 2;
+const MIN_WIDE_TREE_HEIGHT: u16 = 24;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let max_list_height = if area.height > MAX_HEIGHT_FOR_FULL_LIST {
@@ -40,23 +43,19 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let is_wide = model.size.width >= WIDEST;
     let details_width = if is_wide { preview_area.width * 9 / 20 } else { preview_area.width };
     let [left, right] = split_columns(preview_area, details_width);
-    details::draw(canvas, left, &row_details);
-    if is_wide {
-        draw_access_and_refusals(canvas, right, model);
+    let free_area = details::draw(canvas, left, &row_details);
+    if !is_wide {
+        return;
     }
-}
-
-/// Draws the services and secrets that the selected person or team can access. Below them, it lists the latest API
-/// calls that were refused.
-fn draw_access_and_refusals(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    /// The number of lines that are kept free below the tree of services and secrets.
-    const RESERVED_HEIGHT: u16 = 2;
-
-    let mut refusals_area = area;
-    if let Some(access) = teams::AccessScope::of_selection(model, &selection::current(model)) {
-        let inner = canvas.section(area, "Services and secrets within reach", Text::default());
-        canvas.lines(inner, teams::access_tree(model, access, inner.height.saturating_sub(RESERVED_HEIGHT).into()));
-        refusals_area = free_space(canvas, area);
-    }
+    // With enough lines, the tree gets the whole width, which it needs for the names of the services.
+    let (tree_area, refusals_area) = if free_area.height >= MIN_WIDE_TREE_HEIGHT {
+        (Rect { width: area.width, ..free_area }, first_lines(right, free_area.y - right.y - BLANK_LINE))
+    } else {
+        (right, free_area)
+    };
     tasks::draw_latest_records(canvas, refusals_area, model, "Latest refusals", AuditRecord::is_refusal);
+    if let Some(access) = teams::AccessScope::of_selection(model, &selection::current(model)) {
+        let inner = canvas.section(tree_area, "Services and secrets within reach", Text::default());
+        canvas.lines(inner, teams::access_tree(model, access, inner.height.saturating_sub(TREE_NOTES_HEIGHT).into()));
+    }
 }

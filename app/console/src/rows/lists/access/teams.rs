@@ -12,7 +12,7 @@ use wardroom_view::{access, format};
 use super::people;
 use crate::input::{char_key, ctrl};
 use crate::model::screen_cache::{OwnedSecrets, ScreenCache};
-use crate::model::size::WIDEST;
+use crate::model::size::{WIDE, WIDEST};
 use crate::model::{ListId, Model, ScreenId, Tab, group_name};
 use crate::operations::OperationId;
 use crate::rows::binding::{Binding, NO_KEY};
@@ -53,6 +53,8 @@ const UNUSED_NAMES_MAX: usize = 5;
 /// With more services or longer names than these, the access tree counts the services by stack.
 const NAMED_SERVICES_MAX: usize = 8;
 const NAME_WIDTH_MAX: usize = 20;
+/// The lines of the screen that the access tree leaves to the frame and to the other properties.
+const OTHER_LINES: usize = 20;
 
 /// Counts the secrets that each team owns, and stores the result in the screen cache.
 pub fn gather(model: &Model, screen_cache: &mut ScreenCache) {
@@ -160,8 +162,9 @@ pub fn access_properties(model: &Model, scope: AccessScope<'_>) -> Properties<'s
     if model.size.width >= WIDEST {
         return Vec::new();
     }
-    // Limit the tree to a fifth of the screen's height, to leave room for the other properties.
-    let max_lines = usize::from(model.size.height / 5).max(4);
+    let list_height = model.list(ListId::People).map_or_default(|list| list.keys.len());
+    let height = usize::from(model.size.height);
+    let max_lines = height.saturating_sub(list_height + OTHER_LINES).max(height / 5).max(4);
     labelled("access", access_tree(model, scope, max_lines))
 }
 
@@ -209,7 +212,8 @@ pub fn access_tree(model: &Model, scope: AccessScope<'_>, max_lines: usize) -> V
     lines
 }
 
-/// Counts the services and their secrets by stack, for a scope with too many services to name.
+/// Counts the services and their secrets by stack, for a scope with too many services to name. As many
+/// stacks as fit also list their secrets.
 fn stack_lines(model: &Model, services: &[&Service], scope: AccessScope<'_>, max_lines: usize) -> Vec<Text> {
     let mut stacks: BTreeMap<&str, Vec<&Service>> = BTreeMap::new();
     for service in services {
@@ -217,6 +221,7 @@ fn stack_lines(model: &Model, services: &[&Service], scope: AccessScope<'_>, max
     }
     let name_width = stacks.keys().take(max_lines).map(|name| name.len()).max().unwrap_or(0);
 
+    let mut free_lines = max_lines.saturating_sub(stacks.len());
     let mut lines = Vec::new();
     for (name, services) in stacks.iter().take(max_lines) {
         let ids: BTreeSet<&str> = services.iter().copied().flat_map(access::granted_secret_ids).collect();
@@ -228,9 +233,34 @@ fn stack_lines(model: &Model, services: &[&Service], scope: AccessScope<'_>, max
         };
         lines
             .push(strong(*name) + line(format!(" {}─ ", "─".repeat(name_width - name.len()))) + plain(counts) + shared);
+        if ids.len() <= free_lines && model.size.width >= WIDE {
+            lines.extend(secret_lines(model, services, &ids, scope));
+        }
+        free_lines = free_lines.saturating_sub(ids.len());
     }
     if stacks.len() > max_lines {
         lines.push(dim(format!("and {}", format::count(stacks.len() - max_lines, "more stack"))));
+    }
+    lines
+}
+
+/// Lists the secrets of one stack's services, each with what `scope` allows and with the services that read it.
+fn secret_lines(model: &Model, services: &[&Service], ids: &BTreeSet<&str>, scope: AccessScope<'_>) -> Vec<Text> {
+    let stack = format::stack_name(services[0]);
+    let mut secrets: Vec<_> = ids.iter().filter_map(|id| model.cluster.secrets.get(*id)).collect();
+    secrets.sort_by_key(|secret| Natural(format::strip_stack_prefix(stack, &secret.name)));
+    let name_width = secrets.iter().map(|secret| format::strip_stack_prefix(stack, &secret.name).len()).max();
+
+    let mut lines = Vec::new();
+    for (index, secret) in secrets.iter().enumerate() {
+        let branch = line(if index + 1 == secrets.len() { symbol::LAST_BRANCH } else { symbol::BRANCH });
+        let name = plain(format::strip_stack_prefix(stack, &secret.name)).padded(name_width.unwrap_or(0) + 2);
+        let readers = services.iter().filter(|service| access::granted_secret_ids(service).contains(&&*secret.id));
+        let readers =
+            Vec::from_iter(readers.map(|service| format::strip_stack_prefix(stack, format::service_name(service))));
+        let names = if model.size.width >= WIDEST { format!(": {}", readers.join(", ")) } else { String::new() };
+        let readers = dim(format!("   {}{names}", format::count(readers.len(), "service")));
+        lines.push(branch + name + rights_text(scope, &secret.name) + readers);
     }
     lines
 }
