@@ -1,7 +1,7 @@
 //! Tests the lists on a cluster with many stacks, services and grants.
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{Grant, Operator, OperatorRole, Secret, Service, TaskState, Team, Teams};
+use wardroom_api::v1::{Grant, NodeState, Operator, OperatorRole, Secret, Service, TaskState, Team, Teams};
 use wardroom_spec::compose::NAMESPACE_LABEL;
 use wardroom_view::testing;
 
@@ -168,4 +168,66 @@ fn people_have_the_number_of_secrets_that_they_can_read_in_each_team() {
     play.open(ScreenId::People).screen();
     let counts = |id: &str| play.model.screen_cache.readable[id].clone();
     assert_eq!(["o-jo", "o-kim", "o-ben", "o-ci"].map(counts), [[30, 30, 126], [0, 0, 0], [30, 0, 1], [0, 11, 0]]);
+}
+
+#[test]
+fn as_many_stacks_start_open_as_fit() {
+    assert_eq!(showing((200, 60), ScreenId::Services).rows().len(), 30);
+}
+
+#[test]
+fn a_stack_counts_and_lists_the_secrets_that_it_shares() {
+    let mut play = showing((200, 60), ScreenId::Services);
+    play.keys("g").shows("31 secrets, 10 services");
+    assert_eq!(play.model.screen_cache.stacks["checkout"].secrets[0], "s-session_seed");
+}
+
+#[test]
+fn access_cannot_be_removed_from_a_stack() {
+    let mut play = empty((120, 40));
+    play.show(in_long_stack());
+    play.open(ScreenId::Secrets).open_row("customer-notifications_db_password");
+    play.focus(ListId::Readers).keys("g").hides("remove access");
+    play.down().shows("remove access");
+}
+
+/// The services and secrets of the fixture, moved into one stack with a long name.
+fn in_long_stack() -> ClusterView {
+    let mut view = cluster();
+    let label = (NAMESPACE_LABEL.to_owned(), "customer-notifications".to_owned());
+    for mut secret in Vec::from_iter(view.secrets.values().cloned()) {
+        (secret.name, secret.labels) = (format!("{}_{}", label.1, secret.name), [label.clone()].into());
+        view.secrets.insert(secret.id.clone(), secret);
+    }
+    for mut service in Vec::from_iter(view.services.values().cloned()) {
+        let spec = service.spec.as_mut().unwrap();
+        (spec.name, spec.labels) = (format!("{}_{}", label.1, spec.name), [label.clone()].into());
+        view.services.insert(service.id.clone(), service);
+    }
+    view
+}
+
+#[test]
+fn long_names_do_not_repeat_their_stack() {
+    let mut play = empty((80, 24));
+    play.show(in_long_stack());
+    play.open(ScreenId::Cluster).shows("  session_seed ");
+    play.open(ScreenId::Grants).shows("  session_seed ");
+    play.select("customer-notifications_db_password").shows("   api ");
+
+    let mut play = empty((200, 60));
+    play.show(in_long_stack());
+    play.open(ScreenId::Secrets).shows("2 services of customer-notifications");
+    play.hides("com.docker");
+    play.open(ScreenId::People).select("jo").shows("- session_seed ");
+}
+
+#[test]
+fn the_unknown_tasks_of_a_stack_are_counted_apart() {
+    let mut view = in_long_stack();
+    view.nodes.get_mut("id-wrk-2").unwrap().set_state(NodeState::Down);
+    let mut play = empty((120, 40));
+    play.show(view);
+    play.open(ScreenId::Services).shows("2 of 7");
+    play.open(ScreenId::Tasks).shows("2 running, 5 unknown");
 }
