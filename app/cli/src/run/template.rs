@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use base64::Engine;
@@ -64,6 +65,13 @@ fn split_string_literal(text: &str) -> Option<(&str, &str)> {
 /// Returns the names of the secrets that a template uses.
 pub fn secret_names(template: &str) -> Vec<String> {
     actions(template).flat_map(secret_calls).map(|call| call.secret_name.to_owned()).collect()
+}
+
+/// Returns the variables that a template prints without a condition or a default.
+pub fn printed_variables(template: &str) -> impl Iterator<Item = &str> {
+    let arguments =
+        actions(template).filter_map(|action| action.trim_start_matches('-').trim_start().strip_prefix("env "));
+    arguments.filter_map(|text| Some(split_string_literal(text)?.0))
 }
 
 /// Finds a call of `secret` that is followed by a character that only looks like a space or a quote, such as a curly
@@ -235,11 +243,11 @@ fn template_functions(source: &str, secrets_dir: &Path, budget: &Budget) -> Temp
             value => Ok(go_template::to_json(value).to_string().to_value()),
         })
         .func("toJSON", move |args| {
-            let json = raw_for_compact.to_json(single_argument("toJSON", args)?);
+            let json = raw_for_compact.argument_to_json("toJSON", args)?;
             Ok(serde_json::to_string(&json).unwrap_or_default().to_value())
         })
         .func("toJSONPretty", move |args| {
-            let json = raw_for_pretty.to_json(single_argument("toJSONPretty", args)?);
+            let json = raw_for_pretty.argument_to_json("toJSONPretty", args)?;
             Ok(serde_json::to_string_pretty(&json).unwrap_or_default().to_value())
         });
     add_text_functions(template, budget)
@@ -381,6 +389,8 @@ impl SecretReader {
 #[derive(Clone, Default)]
 struct RawJsonTexts {
     by_address: Arc<Mutex<BTreeMap<usize, Arc<str>>>>,
+    /// Whether a field is null. To a function, that looks like a missing one.
+    has_null: Arc<AtomicBool>,
 }
 
 impl RawJsonTexts {
@@ -394,6 +404,16 @@ impl RawJsonTexts {
     /// Whether this very string, and not merely an equal one, was returned by [`Self::add`].
     fn contains(&self, text: &str) -> bool {
         self.by_address.lock().unwrap_or_else(PoisonError::into_inner).contains_key(&text.as_ptr().addr())
+    }
+
+    /// Refuses a missing field, because a program would take `null` for its password.
+    fn argument_to_json(&self, function: &str, args: &[Value]) -> Result<ExactJson, TemplateError> {
+        match single_argument(function, args)? {
+            Value::Nil if !self.has_null.load(Ordering::Relaxed) => {
+                Err(TemplateError::Exec(format!("{function}: a field has no value")))
+            }
+            value => Ok(self.to_json(value)),
+        }
     }
 
     /// Converts a template value to JSON. Strings that are raw JSON become numbers, lists and objects again.
@@ -452,7 +472,10 @@ fn to_template_value(field: &RawValue, raw_json: &RawJsonTexts) -> Value {
     match serde_json::from_str(field.get()) {
         Ok(Json::String(text)) => text.to_value(),
         Ok(Json::Bool(boolean)) => Value::Bool(boolean),
-        Ok(Json::Null) => Value::Nil,
+        Ok(Json::Null) => {
+            raw_json.has_null.store(true, Ordering::Relaxed);
+            Value::Nil
+        }
         _ => raw_json.add(field.get()),
     }
 }
@@ -552,6 +575,9 @@ mod tests {
             let outcome = expand_with_app(app, &format!("{{{{ .Data.data.gone | {function} }}}}"));
             assert!(outcome.is_err(), "{function}: {outcome:?}");
         }
+        assert!(expand_with_app(r#"{"url":"x"}"#, "{{ .Data.data.gone | toJSON }}").is_err());
+        assert_eq!(expand_with_app(app, "{{ .Data.data.null | toJSON }}").as_deref(), Ok("null"));
+        assert_eq!(Vec::from_iter(printed_variables(r#"{{- env "A" | json }} {{ or (env "B") "x" }}"#)), ["A"]);
     }
 
     #[test]

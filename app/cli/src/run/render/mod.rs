@@ -28,7 +28,7 @@ use zeroize::Zeroizing;
 use super::descendants::RunningCommand;
 use super::provider::SecretProvider;
 use super::signals::Signals;
-use super::template::{expand, secret_names};
+use super::template::{expand, printed_variables, secret_names};
 use super::user::{self, User};
 use super::watch_secrets::SecretWatcher;
 
@@ -190,6 +190,9 @@ fn collect_secrets(render: &Render, jobs: &[Job]) -> Result<Vec<String>, Report>
     let mut secrets = render.secrets.clone();
     for job in jobs {
         let source = read_template(&job.template)?;
+        for name in printed_variables(&source).filter(|name| std::env::var_os(name).is_none()) {
+            super::note(&format!("the variable {} is not set, so the template gets an empty text", sanitize(name)));
+        }
         for name in secret_names(&source) {
             if explicit_targets.contains(&grant::normalize_target(&name)) {
                 continue;
