@@ -57,6 +57,20 @@ fn a_stack_keeps_its_generated_value_until_a_removal_is_confirmed() {
 }
 
 #[test]
+fn a_certificate_is_compared_with_the_key_of_its_service() {
+    let demo = Demo::reused(&binary());
+    let [key, other_key] = [(); 2].map(|()| rcgen::KeyPair::generate().unwrap());
+    let certificate = |key| rcgen::CertificateParams::default().self_signed(key).unwrap().pem();
+    demo.feed(&["secret", "create", "key", "-"], key.serialize_pem().as_bytes()).ok();
+    demo.feed(&["secret", "create", "crt", "-"], certificate(&key).as_bytes()).ok();
+    demo.line("service create --name proxy --replicas 0 --secret key --secret crt -- true").ok();
+    let plan = |name, value: String| demo.feed(&["secret", "rotate", name, "-", "--plan"], value.as_bytes()).ok();
+    assert!(!plan("crt", certificate(&key)).contains("does not match"));
+    assert!(plan("crt", certificate(&other_key)).contains("does not match key"));
+    assert!(plan("key", other_key.serialize_pem()).contains("does not match crt"));
+}
+
+#[test]
 fn a_missing_home_is_looked_up() {
     let mut command = std::process::Command::new(binary());
     let output = command.args(["context", "use", "no-such-context"]).env_clear().output().unwrap();
@@ -99,6 +113,9 @@ fn a_new_value_that_would_ruin_the_old_one_is_refused() {
     assert!(demo.line("secret rotate mail --generate 32 --plan").ok().contains("the current one is JSON"));
     demo.line("secret update --retire-hook revoke mail").ok();
     rotate(&value("ap"), &[]).refused(7, &["which the retire hook would revoke"]);
+    for broken in [r#"{"key":"sk_3dVn5Zq8vT2mBx4K",}"#, "\u{feff}{\"key\":\"sk_3dVn5Zq8vT2mBx4K\"}"] {
+        rotate(broken, &[]).refused(7, &["is not a JSON object like the current one"]);
+    }
     demo.line("secret update --retire-off mail").ok();
     demo.line("secret create mail --generate 9").refused(7, &["secret rotate mail -`"]);
 

@@ -1,5 +1,8 @@
 //! Checks, encrypts and decrypts the values of secrets, whether they come from an operator, a hook or a source.
 
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
 use wardroom_api::ValueCheck;
 use wardroom_api::scan::named_passwords;
 use wardroom_ca::{CertificateProblem, ForeignCertificate};
@@ -114,11 +117,14 @@ pub(crate) fn replacement_refusal(
     }
     let placeholder = Placeholder::refusal(new.expose(), Some(current.expose()), replaced(secret));
     let keys = ValueKeys::of(current);
-    if placeholder.is_some() || keys.is_empty() || secret.template == Template::Golang {
+    if placeholder.is_some() || secret.template == Template::Golang {
         return placeholder;
     }
     if let Some(defect) = certificate_defect(new).filter(|_| certificate_defect(current).is_none()) {
         return replaced(secret).refusal(&defect.to_string());
+    }
+    if keys.is_empty() {
+        return None;
     }
     if is_cut_off(new) && !is_cut_off(current) {
         return replaced(secret).refusal("ends in the middle of a key or of JSON");
@@ -143,6 +149,14 @@ pub(crate) fn replacement_refusal(
              the old version once the new one works"
                 .to_owned(),
         );
+    }
+
+    // A program that cannot parse the value may go on with the old one, which is about to be gone.
+    if (has_retire_hook || old_value == OldValue::Erased)
+        && !is_rollback
+        && let Some(problem) = json_problem(current, new)
+    {
+        return replaced(secret).refusal(&problem);
     }
 
     // A server may take an empty password for none at all.
@@ -223,6 +237,15 @@ fn is_cut_off(value: &SecretBytes) -> bool {
     let is_open_object = text.expose().starts_with(b"{")
         && serde_json::from_slice::<serde_json::Value>(text.expose()).is_err_and(|error| error.is_eof());
     is_open_object || count("-----BEGIN ") > count("-----END ")
+}
+
+/// If `current` is a JSON object, says why its programs may be unable to use `new`.
+pub(crate) fn json_problem(current: &SecretBytes, new: &SecretBytes) -> Option<String> {
+    let fields = |value: &SecretBytes| serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(value.expose());
+    fields(current).ok()?;
+    let error = fields(new).err()?;
+    // The parser's own message can quote the value.
+    Some(format!("is not a JSON object like the current one (line {}, column {})", error.line(), error.column()))
 }
 
 /// Whether `new` lacks a key that `current` has, as after a script that has failed halfway.

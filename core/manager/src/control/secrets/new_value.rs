@@ -1,6 +1,8 @@
 //! Finds the problems with a secret's new value that the preview of a rotation reports, for example that the value is a
 //! key which was already revoked.
 
+use std::collections::BTreeSet;
+
 use wardroom_api::ValueCheck;
 use wardroom_api::v1::{CheckLevel, PlanCheck};
 use wardroom_ca::{CertificateProblem, ForeignCertificate};
@@ -84,6 +86,8 @@ pub(super) fn plan_checks(
     } else if origin == ValueOrigin::Generated && has_structure(&current) {
         let problem = "is only random characters, but the current one is JSON, a URL or a file with several lines";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+    } else if let Some(problem) = secret_values::json_problem(&current, new_value) {
+        checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string()));
     } else if origin != ValueOrigin::Generated && secret_values::loses_key(&current, new_value) {
         let problem = "seems to lack a key that the current value has; check that it is no example or error message";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
@@ -91,6 +95,13 @@ pub(super) fn plan_checks(
     if has_private_key(&current) && !has_passphrase(&current) && has_passphrase(new_value) {
         let problem = "needs a passphrase, but the current key does not; a server may be unable to load it";
         checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+    }
+    if let Some(name) = mismatched_partner(context, id, &current, new_value) {
+        let problem = format!(
+            "does not match {name}, so a server with both fails until that is rotated too; keep a key and its \
+             certificate in one secret"
+        );
+        checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(&problem).to_string()));
     }
     // A server that rejects the value on a signal keeps running, so nothing else would save the one that works.
     let is_usable = |value: &SecretBytes| {
@@ -147,6 +158,28 @@ fn may_be_retired(state: &State, secret: &Secret, fingerprints: &[[u8; 32]]) -> 
         }
     }
     Ok(may_be_revoked)
+}
+
+/// The name of another secret of the same services that has the key for the current certificate, or the certificate
+/// for the current key, but not for the new one.
+fn mismatched_partner(context: &Context, id: &SecretId, current: &SecretBytes, new: &SecretBytes) -> Option<String> {
+    let has_certificate = |value: &SecretBytes| ForeignCertificate::from_value(value.expose()).is_some();
+    if has_certificate(current) == has_private_key(current) {
+        return None;
+    }
+    let matches = |one: &SecretBytes, other: &SecretBytes| {
+        let both = SecretBytes::new([one.expose(), b"\n", other.expose()].concat());
+        let is_pair = has_certificate(&both) && has_private_key(&both);
+        is_pair && !ForeignCertificate::problems(both.expose(), 0).contains(&CertificateProblem::WrongKey)
+    };
+    let others: BTreeSet<SecretId> = context.replica.read(|state| {
+        state.services_with(id).flat_map(|service| &service.spec.grants).map(|grant| grant.secret.clone()).collect()
+    });
+    let partner = others.iter().filter(|other| *other != id).find(|other| {
+        let value = sources::current_value(context, other).ok().flatten();
+        value.is_some_and(|value| matches(current, &value) && !matches(new, &value))
+    })?;
+    Some(context.replica.read(|state| state.secret_name(partner).to_owned()))
 }
 
 /// Whether the value is an encrypted key by itself. Beside a certificate, that is one of the certificate's problems.
