@@ -163,6 +163,8 @@ impl SearchInput {
                 && secret.current == Some(shared.other_version)
                 && self.teams.owner(&erased.name) == self.teams.owner(&secret.name)
                 && is_sensitive(&secret.labels)
+                && !is_config_or_source(erased)
+                && !is_config_or_source(secret)
                 && (secret.id == erased.id || has_key());
             is_back.then(|| (&secret.id, revoked_value_finding(secret, erased, shared.version)))
         });

@@ -6,7 +6,8 @@ use std::collections::BTreeSet;
 use wardroom_keys::SecretBytes;
 use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::{ErasedKey, SharedValue};
+use wardroom_state::model::secret::{ErasedKey, Secret, SharedValue};
+use wardroom_state::validate::SOURCE_PREFIX;
 
 use crate::context::Context;
 use crate::sources::identities::NewValue;
@@ -20,17 +21,20 @@ fn fingerprint(context: &Context, key: &[u8]) -> [u8; 32] {
     context.keyring.master_key().fingerprint(&context.config.cluster_id, "erased keys", &SecretBytes::new(key.to_vec()))
 }
 
-/// The keys to remember before a version is erased. What a source has issued is withdrawn or expires instead.
+/// The keys to remember before a version is erased. What a source has issued is withdrawn or expires instead, and a
+/// source's own definition is erased whenever one of its settings changes.
 pub(crate) fn of_version(context: &Context, id: &SecretId, version: u32) -> Vec<ErasedKey> {
-    let is_issued = context.replica.read(|state| state.secrets().get(id).and_then(issuing_source_path).is_some());
-    let Some(value) = equal_values::value_of(context, id, version).filter(|_| !is_issued) else { return Vec::new() };
+    let is_of_source =
+        |secret: &Secret| issuing_source_path(secret).is_some() || secret.name.starts_with(SOURCE_PREFIX);
+    let is_exempt = context.replica.read(|state| state.secrets().get(id).is_some_and(is_of_source));
+    let Some(value) = equal_values::value_of(context, id, version).filter(|_| !is_exempt) else { return Vec::new() };
     let (keys, whole) = (ValueKeys::of(&value), trim_value(&value));
     let texts = keys.certain_keys().take(KEYS_MAX).chain([whole.expose()]);
     texts.map(|text| ErasedKey { fingerprint: fingerprint(context, text), version }).collect()
 }
 
-/// The erased versions that had a key of `value`, which is meant for the secret `name`. A value without a key, such as a
-/// port, counts only within that secret. A team's keys count only within the team, which could otherwise test guesses.
+/// The erased versions that had a key of `value`, which is meant for the secret `name`. A value without a key, such as
+/// a port, counts only within that secret. A team's keys count only within the team, or it could test guesses.
 pub(crate) fn found_in(context: &Context, name: &str, value: &SecretBytes) -> BTreeSet<(SecretId, u32)> {
     if context.replica.read(|state| state.erased_keys().is_empty()) {
         return BTreeSet::new();
