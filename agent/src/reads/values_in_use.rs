@@ -2,7 +2,7 @@
 //!
 //! A process has the version that it has read last. A forked process has the version that its parent had at the time of
 //! the fork, until it reads the file itself or runs another program. If that parent has ended, the version that any
-//! process read last before the fork counts. If all readers of a version have ended, as the `cat` of a start script does,
+//! process read last before the fork counts. If all readers of a version have ended, as a start script's `cat` does,
 //! they may have handed it to a server, which has it until it reads the file itself.
 
 use std::collections::BTreeMap;

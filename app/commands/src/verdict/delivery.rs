@@ -40,9 +40,13 @@ impl DeliveryStatus {
     /// are down.
     pub fn of_version(view: &ClusterView, secret_id: &str, version: u32) -> Self {
         let mut status = Self::default();
+        let mut counted_tasks = BTreeSet::new();
         for file in view.file_records_of_secret(secret_id).filter(|file| file.version == version) {
             if secrets::is_verified_delivery(file) {
-                status.add_verified(view, file);
+                // A task may have the secret at several targets.
+                if counted_tasks.insert(&file.task_id) {
+                    status.add_verified(view, file);
+                }
             } else if !is_erased_or_erasing(file) {
                 status.waiting.push(copies::location(view, file));
             }
