@@ -45,7 +45,7 @@ impl<G> Canvas<'_, G> {
         inner
     }
 
-    fn draw_border(&mut self, area: Rect, border: Border) {
+    pub fn draw_border(&mut self, area: Rect, border: Border) {
         let (tone, horizontal, vertical) = match border {
             Border::Solid(tone) => (tone, symbol::RULE, symbol::VERTICAL),
             Border::Broken(tone) => (tone, symbol::BROKEN_RULE, symbol::BROKEN_VERTICAL),

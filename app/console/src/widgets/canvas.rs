@@ -53,6 +53,18 @@ impl<'a, G> Canvas<'a, G> {
         self.is_faded = was_faded;
     }
 
+    /// Fills `area` around `front` with a dimmed drawing. Its cursor and layout are dropped, so it takes no input.
+    pub fn draw_behind(&mut self, area: Rect, front: Rect, draw: impl FnOnce(&mut Canvas<'_, G>))
+    where
+        G: Default,
+    {
+        let mut behind = Buffer::empty(self.area());
+        draw(&mut Canvas { is_faded: true, capabilities: self.capabilities, ..Canvas::new(&mut behind, self.theme) });
+        for position in area.intersection(self.area()).positions().filter(|position| !front.contains(*position)) {
+            self.buffer[position] = std::mem::take(&mut behind[position]);
+        }
+    }
+
     fn style(&self, tone: Tone) -> Style {
         let never_fades = matches!(tone, Tone::Line | Tone::Heading | Tone::Key | Tone::Hit);
         if self.is_faded && !never_fades { self.theme.style(Tone::Dim) } else { self.theme.style(tone) }
