@@ -240,7 +240,8 @@ impl OperationPage {
     /// exception is the key that runs the change (`is_run_key`), because users press it out of habit.
     pub fn takes_letter(&self, letter: char, is_run_key: bool) -> bool {
         let form = &self.page.form;
-        self.takes_text() || form.searches_with_letter(letter, is_run_key) || (form.awaits_value_below() && !is_run_key)
+        let may_start_value = form.awaits_value_below() || self.may_start_value_early();
+        self.takes_text() || form.searches_with_letter(letter, is_run_key) || (may_start_value && !is_run_key)
     }
 
     /// Whether the focus has just reached the choice of where the value comes from. Users often start typing the value

@@ -182,10 +182,17 @@ pub fn format_error_line(report: &Report) -> String {
 /// Formats an error from the cluster as a single line. If the cluster has no quorum, the line says which managers to
 /// start, because the console knows which ones are unreachable.
 pub fn format_cluster_error(report: &Report, view: &ClusterView) -> String {
-    if report.exit != Exit::NoQuorum {
-        return format_error_line(report);
-    }
+    if report.exit == Exit::NoQuorum { describe_missing_leader(view) } else { format_error_line(report) }
+}
 
+/// Says which managers to start to get the quorum back, and what to do if that is impossible.
+pub fn quorum_recovery(view: &ClusterView) -> [String; 2] {
+    let advice = "Nothing can be changed until then. If the managers are lost for good, force a new cluster from a \
+                  remaining one, as `:manual recovery` describes.";
+    [describe_missing_leader(view), advice.to_owned()]
+}
+
+fn describe_missing_leader(view: &ClusterView) -> String {
     let managers = managers::managers(view);
     let unreachable: Vec<&str> = managers
         .iter()

@@ -29,7 +29,7 @@ pub use catalog::grant_secret::{GrantCell, GrantEdit};
 pub use created::row_key;
 pub use error::{
     EditError, LookupError, OperationError, PageError, format_cluster_error, format_error_line, in_form_words,
-    usage_line,
+    quorum_recovery, usage_line,
 };
 pub use job::{Job, Operation, Request, parse_command_line};
 pub use page::{ConsoleChange, Origin, Page};

@@ -212,20 +212,23 @@ impl Page {
     pub fn paste(&mut self, text: &str) -> Result<(), FormError> {
         // A single character is probably a key pressed right after a paste and mistaken for more of it. Do not make
         // that the secret's value.
-        let may_be_value = text.len() > 1 && self.typed_value().is_some_and(SecretInput::is_empty);
+        let may_be_value = text.len() > 1;
         let result = self.form.paste(text);
         let is_wrong_field = matches!(
             result,
             Err(FormError::NoFocus | FormError::TakesNoPaste | FormError::SeveralLines | FormError::NotANumber)
         );
-        if is_wrong_field
-            && may_be_value
-            && let Some(value_field) = self.secret_field
-            && self.form.focus_secret_field(value_field)
-        {
+        if is_wrong_field && may_be_value && self.focus_empty_value() {
             return self.form.paste(text);
         }
         result
+    }
+
+    /// Moves the focus to the field for a secret's value, and chooses "type or paste". Returns false, and does neither,
+    /// if there is no such field or it is filled.
+    pub fn focus_empty_value(&mut self) -> bool {
+        let Some(field) = self.secret_field else { return false };
+        field.secret(&self.form).is_empty() && self.form.focus_secret_field(field)
     }
 
     /// Returns an error if the form is incomplete or invalid, or if it edits an object without changing anything.

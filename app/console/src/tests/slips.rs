@@ -93,9 +93,15 @@ fn a_value_that_was_given_is_neither_replaced_at_random_nor_erased_by_default() 
 
 #[test]
 fn a_value_that_is_typed_on_the_choice_above_its_field_goes_into_that_field() {
-    let mut play = with_given("db_password");
-    play.keys(":db_password<enter>rcopy");
-    play.shows("(4 bytes, hidden)");
+    for keys in ["4npw<tab>copy", "4npw<tab><right>copy"] {
+        play(keys).shows("(4 bytes, hidden)");
+    }
+}
+
+#[test]
+fn the_rotation_of_a_given_value_starts_in_its_field_and_the_arrows_still_choose() {
+    with_given("db_password").keys(":db_password<enter>ryes").shows("(3 bytes, hidden)");
+    assert!(with_given("db_password").keys(":db_password<enter>r<left>y").confirmed()[0].contains("--generate"));
 }
 
 #[test]

@@ -113,7 +113,8 @@ impl Field {
                 // If the pasted text is a complete, valid value by itself, it replaces the field's content. The user
                 // cannot see what is in a hidden field, and would not notice two values stuck together.
                 let is_complete = self.rule.is_some_and(|rule| rule(text.trim()).is_ok());
-                if is_complete {
+                // A lone `y` was an attempt to confirm, and not the start of this value.
+                if is_complete || secret.is_only_confirmation() {
                     secret.clear();
                 }
                 Ok(secret.paste(text)?)

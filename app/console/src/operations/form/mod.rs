@@ -4,7 +4,7 @@ mod field;
 mod kinds;
 mod options;
 
-use crate::input::{Key, LineInput, SecretInputError};
+use crate::input::{Code, Key, LineInput, SecretInputError};
 pub use field::{Field, Input, PathUse};
 use field::{OptionsRef, Visibility};
 pub use kinds::{
@@ -99,10 +99,14 @@ impl Form {
     /// Whether the user is probably about to type a secret value: the focus is on a choice that is set to something
     /// like "type or paste", and the hidden field right below it is still empty.
     pub fn awaits_value_below(&self) -> bool {
+        self.awaits_value_after(self.focus)
+    }
+
+    fn awaits_value_after(&self, position: usize) -> bool {
         let visible = self.visible_indexes();
-        let Some(index_below) = visible.get(self.focus + 1) else { return false };
+        let Some(index_below) = visible.get(position + 1) else { return false };
         let Input::Hidden(secret) = &self.fields[*index_below].input else { return false };
-        secret.is_empty() && self.can_show_secret_field(visible[self.focus])
+        secret.is_empty() && self.can_show_secret_field(visible[position])
     }
 
     /// Whether the focus is on the choice that selects where a secret value comes from.
@@ -344,6 +348,10 @@ impl Form {
         let may_start_value = key.typed_char().is_some_and(|character| character != ' ');
         if may_start_value && self.awaits_value_below() && !self.takes_text() {
             self.focus_next();
+        }
+        // The arrows have no use in an empty hidden field, so they change the choice above it.
+        if matches!(key.code, Code::Left | Code::Right) && self.focus > 0 && self.awaits_value_after(self.focus - 1) {
+            self.focus_previous();
         }
         let Some(index) = self.focused_index() else { return Ok(()) };
         if key.typed_char().is_some_and(|character| !self.accepts_character(character)) {

@@ -12,7 +12,7 @@ mod result;
 
 pub use confirm::run_unconfirmed;
 pub use plan::{awaited_changes, reload_if_subject_changed, replan};
-pub use result::on_job_finished;
+pub use result::{on_job_finished, show_quorum_recovery};
 
 use crate::effect::{Effect, RequestId};
 use crate::input::{Code, Key};
@@ -65,6 +65,10 @@ pub fn open(model: &mut Model, new_page: Page) {
     if state.needs_name_confirmation() {
         state.page.form.focus = state.page.form.position_after_fields();
     }
+    // The keys of a lesson were written for a page that starts on the choice.
+    if state.page.form.awaits_value_below() && !model.is_demonstrating() {
+        state.page.form.focus_next();
+    }
     model.operation = Some(Box::new(state));
     plan::refresh(model);
 }
@@ -83,6 +87,10 @@ pub fn handle_key(model: &mut Model, action: Option<Action>, key: Key) {
     let Some(state) = &mut model.operation else { return };
 
     let is_stray_character = key.typed_char().is_some() && continues_stray_text(state, action);
+    // Only the first character may start the value. Had an earlier one been taken for a command, it would be missing.
+    if !is_stray_character && state.may_start_value_early() && key.typed_char().is_some_and(|letter| letter != ' ') {
+        state.page.focus_empty_value();
+    }
     state.last_key = LastKey::Other;
     let wants_editor = reopens_editor(state, action);
     // A letter that goes into a field does not trigger the action that it is bound to.
@@ -166,7 +174,8 @@ fn handle_form_key(model: &mut Model, action: Option<Action>, key: Key) {
         }
     }
 
-    if state.page.form.focus != previous_focus {
+    // Who moves to a choice with its own arrows has chosen, and may confirm at once.
+    if state.page.form.focus != previous_focus && !matches!(key.code, Code::Left | Code::Right) {
         state.last_key = LastKey::MovedFocus;
     }
     plan::refresh(model);
@@ -204,6 +213,8 @@ fn refuse_stray_character(state: &mut OperationPage) {
     let form = &state.page.form;
     let advice = if form.awaits_value_below() {
         "press tab to go to the value field"
+    } else if form.is_on_value_source_choice() {
+        "to enter a value, choose \"type or paste\"; to confirm, press enter first"
     } else if form.takes_digits() {
         "this field accepts only digits; press enter to leave it"
     } else {

@@ -13,7 +13,7 @@ use crate::model::overlay::{Reveal, RevealStage, TextPage, validate_token};
 use crate::model::{Dirty, FollowedChanges, Level, Model, Overlay, RevealKind, ScreenId};
 use crate::operations::{
     ConsoleChange, Operation, OperationId, Origin, Page, Subject, format_cluster_error, format_error_line,
-    in_form_words,
+    in_form_words, quorum_recovery,
 };
 use crate::theme::Tone;
 use crate::update::{lock, navigation, text_pages};
@@ -265,6 +265,13 @@ fn show_output(model: &mut Model, operation: &Operation, transcript: &Transcript
     if needs_page {
         show_text_page(model, format!("wardroom {command_line}"), lines, notes);
     }
+}
+
+/// Opens the page that says how to get a lost quorum back.
+pub fn show_quorum_recovery(model: &mut Model) {
+    let [problem, advice] = quorum_recovery(&model.cluster);
+    let lines = wrap(&advice, text_pages::page_width(model)).into_iter().map(plain).collect();
+    show_text_page(model, problem, lines, &[]);
 }
 
 /// Opens a text page with `lines`, followed by `notes`. Does nothing if the user has meanwhile opened a form, a menu or
