@@ -4,6 +4,7 @@
 use wardroom_api::audit::Outcome;
 use wardroom_commands::advice::quoted;
 use wardroom_commands::nouns::secret::requests::exposed_version;
+use wardroom_view::attention::{Check, ClusterFinding};
 use wardroom_view::time::start_of_day;
 
 use super::operation::{self, edit, grants};
@@ -268,6 +269,12 @@ fn test_source_or_receiver(model: &mut Model) {
 /// without such a command, opens the row as `enter` would.
 fn start_fix(model: &mut Model) {
     if let Some(command_line) = selection::fix(model) {
+        // No command can repair a lost quorum from here.
+        let is_quorum_fix =
+            |finding: &ClusterFinding| finding.check == Check::Quorum && finding.command == command_line;
+        if model.cluster.has_lost_quorum() && model.problems.iter().any(is_quorum_fix) {
+            return operation::show_quorum_recovery(model);
+        }
         // A step on the Leak screen may have to restart several services, which takes more than one command line.
         match lists::secrets::leak::restart_page(model) {
             Some(page) => operation::open(model, page),
