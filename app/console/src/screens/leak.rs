@@ -14,7 +14,7 @@ use super::{Canvas, map};
 use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
 use crate::rows::lists::secrets::leak::{
-    StepRow, exposure_period, is_secret_loaded, selected_step, shows_revocation_result, step_rows,
+    StepRow, exposure_period, is_secret_loaded, selected_step, shows_revocation_result, step_rows, step_to_fix,
 };
 use crate::rows::selection;
 use crate::theme::{Tone, symbol};
@@ -32,9 +32,10 @@ const LIMITS_TITLE: &str = "What wardroom cannot know or do";
 /// last version of a removed one.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, version: u32) {
     let value_name = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
-    let title = format!("{value_name} {}", if shows_revocation_result(model) { "is revoked" } else { "has leaked" });
+    let is_revoked = shows_revocation_result(model);
+    let title = if is_revoked { format!("{value_name} is revoked") } else { format!("if {value_name} leaks") };
     if let Some(exposure) = &model.screen_cache.exposure
-        && shows_revocation_result(model)
+        && is_revoked
     {
         draw_revocation_result(canvas, area, model, &title, exposure);
         draw_map(canvas, area, model);
@@ -82,9 +83,15 @@ fn draw_leak(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &Expo
     }
     canvas.lines(others_area, other_holders);
 
-    list::draw(canvas, steps_area, model, ListId::LeakSteps, "Closing the leak", progress_note(model, exposure));
+    // Until the value is replaced, the user may only be looking.
+    let is_current = exposure.steps.iter().any(|step| step.goal == Goal::Replaced && !step.is_done());
+    let note = if is_current { dim("the value is still current") } else { progress_note(model, exposure) };
+    list::draw(canvas, steps_area, model, ListId::LeakSteps, "To close a leak", note);
     if steps_area.height == steps_height {
-        draw_selected_fix(canvas, line_at(steps_area, steps_area.bottom() - FIX_LINE_HEIGHT), model);
+        canvas.lines(
+            line_at(steps_area, steps_area.bottom() - FIX_LINE_HEIGHT),
+            step_to_fix(model).as_ref().map(fix_line),
+        );
     }
 
     // Draw only as many of the limitations as fit completely, because half a sentence could be misleading.
@@ -113,17 +120,6 @@ fn draw_holders(canvas: &mut Canvas<'_>, area: Rect, model: &Model, exposure: &E
     axis::draw_over_heading(canvas, area, ListId::LeakHolders, &exposure_period(model));
 }
 
-/// Draws the command that carries out the selected step in closing a leak. If that step has none, draws the command of
-/// the next step to take, if any.
-fn draw_selected_fix(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
-    let Some(command) = selection::fix(model) else { return };
-    let restart_count = match selected_step(model) {
-        Some(StepRow { step: Some(step), .. }) => step.services_to_restart.len(),
-        _ => 0,
-    };
-    canvas.lines(area, [fix_line(restart_count, &command)]);
-}
-
 fn draw_map(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     if let Some(secret) = selection::secret(model) {
         map::draw_in_free_space(canvas, area, model, secret);
@@ -134,10 +130,11 @@ fn draw_map(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 /// is room, who had the value.
 fn draw_revocation_result(canvas: &mut Canvas<'_>, area: Rect, model: &Model, title: &str, exposure: &Exposure) {
     let width = wrap_width(area);
-    let (explanation_title, explanation) = match selected_step(model) {
+    let (explanation_title, mut explanation) = match selected_step(model) {
         Some(row) if !row.is_done() => (row.title.clone(), explain_unfinished_step(model, exposure, &row, width)),
         _ => (LIMITS_TITLE.to_owned(), wrap_sentences(&exposure.limitations, width)),
     };
+    explanation.extend(open_commands(model));
 
     let steps_height = list::height_within(model, ListId::LeakSteps, area) + BLANK_LINE;
     let explanation_height = TITLE_HEIGHT + to_u16(explanation.len());
@@ -174,10 +171,7 @@ fn open_credential_warning(exposure: &Exposure) -> Text {
 fn explain_unfinished_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>, width: usize) -> Vec<Text> {
     let Some(step) = row.step else {
         // A row without a step shows a follow-up job for the operator, such as deleting backups.
-        let Some(job) = &row.remainder else { return Vec::new() };
-        let mut lines = wrap_styled(&job.reason, width, Tone::Plain);
-        lines.extend([Text::default(), fix_line(0, &job.command)]);
-        return lines;
+        return row.remainder.as_ref().map_or_default(|job| wrap_styled(&job.reason, width, Tone::Plain));
     };
 
     let mut lines = explain_step_state(model, exposure, step, width);
@@ -186,8 +180,6 @@ fn explain_unfinished_step(model: &Model, exposure: &Exposure, row: &StepRow<'_>
     }
     if !step.sql.is_empty() {
         lines.extend(wrap_styled(&format!("To do it yourself: {}", step.sql), width, Tone::Plain));
-    } else if !step.command.is_empty() {
-        lines.extend([Text::default(), fix_line(step.services_to_restart.len(), &step.command)]);
     }
     lines
 }
@@ -212,13 +204,24 @@ fn explain_step_state(model: &Model, exposure: &Exposure, step: &Step, width: us
     wrap_styled(&step.detail, width, Tone::Plain)
 }
 
-/// Returns the hint for the key `f`, which carries out a step of closing the leak. It shows the step's `command`. If
-/// the step restarts several services (`restart_count`), it gives their number instead.
-fn fix_line(restart_count: usize, command: &str) -> Text {
-    if restart_count > 1 {
-        key("f") + plain(format!("  restart these {restart_count} services"))
-    } else {
-        key("f") + dim("  $ ") + plain(command)
+/// Shows what `f` does, and names the other open steps that it can do.
+fn open_commands(model: &Model) -> Vec<Text> {
+    let Some(next) = step_to_fix(model) else { return Vec::new() };
+    let mut lines = vec![Text::default(), fix_line(&next)];
+    let others = step_rows(model).into_iter().filter(|row| row.command().is_some() && row.title != next.title);
+    let titles: Vec<String> = others.filter(|row| !row.is_done()).map(|row| row.title).collect();
+    if !titles.is_empty() {
+        let arrows = key(format!("{}{}", symbol::ASCENDING, symbol::DESCENDING));
+        lines.push(arrows + dim(" select another step for f: ") + plain(titles.join(", ")));
+    }
+    lines
+}
+
+/// Returns the hint for the key `f`. It shows the step's command, or the number of services if it restarts several.
+fn fix_line(row: &StepRow<'_>) -> Text {
+    match row.step.map_or(0, |step| step.services_to_restart.len()) {
+        count @ 2.. => key("f") + plain(format!("  restart these {count} services")),
+        _ => key("f") + dim("  $ ") + plain(row.command().unwrap_or_default()),
     }
 }
 

@@ -5,6 +5,7 @@ use wardroom_api::v1::{Rotation, RotationPhase, Task, TaskState, Version, Versio
 
 use super::fixture::{MINUTE, NOW, cluster};
 use super::play::{Play, play};
+use crate::model::ScreenId;
 
 /// The task of `worker` fails.
 fn failing() -> ClusterView {
@@ -72,4 +73,27 @@ fn a_leaked_value_is_reported_until_it_is_gone_and_its_fix_is_one_key_away() {
     assert_eq!(play.changes(), 0, "nothing is destroyed before its name is typed");
     let mut play = home(rotated(VersionState::Destroyed));
     play.hides("the old value");
+}
+
+#[test]
+fn looking_at_a_secret_does_not_say_that_it_has_leaked() {
+    let mut view = cluster();
+    view.audit.clear();
+    let mut play = home(view);
+    play.keys("4/webhook<enter>X").shows("the value is still current");
+    play.shows("if pay_webhook_sig v1 leaks");
+}
+
+#[test]
+fn after_a_revocation_the_fix_follows_the_order_of_the_open_steps() {
+    let mut view = failing();
+    let secret = view.secrets.get_mut("s-pay_webhook_sig").unwrap();
+    (secret.current, secret.versions[0].state) = (0, VersionState::Destroyed.into());
+    view.audit.clear();
+    let mut play = home(view);
+    play.model.history.visit(ScreenId::Leak { secret: "pay_webhook_sig".into(), version: 1, is_result: true });
+    play.recount();
+    play.buffer();
+    play.keys("g").shows("select another step for f: ");
+    play.keys("f").shows("wardroom secret rotate pay_webhook_sig");
 }

@@ -326,6 +326,15 @@ impl From<FollowUp> for StepRow<'_> {
 }
 
 impl StepRow<'_> {
+    /// The command that carries out the step, unless the step is done or the cluster does it by itself.
+    pub fn command(&self) -> Option<&str> {
+        let command = match self.step {
+            Some(step) => &step.command,
+            None => &self.remainder.as_ref()?.command,
+        };
+        (!command.is_empty()).then_some(command)
+    }
+
     pub fn is_done(&self) -> bool {
         self.step.is_some_and(Step::is_done)
     }
@@ -473,29 +482,24 @@ fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     }
 }
 
-/// Returns the command that carries out the selected step in closing the leak. If that step has no command, returns the
-/// command of the next step to take.
+/// Returns the step that `f` carries out: the selected one if it has a command, or else the first with a command that
+/// has failed or is open.
+pub fn step_to_fix(model: &Model) -> Option<StepRow<'_>> {
+    let selected_key = model.selected(ListId::LeakSteps);
+    let is_selected = |row: &StepRow<'_>| selected_key.is_some_and(|key| key == row.key);
+    let rows =
+        step_rows(model).into_iter().filter(|row| row.command().is_some() && (is_selected(row) || !row.is_done()));
+    rows.min_by_key(|row| (!is_selected(row), !row.step.is_some_and(|step| step.has_failed)))
+}
+
 fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
-    match selected_step(model) {
-        Some(StepRow { remainder: Some(remainder), .. }) => Some(remainder.command),
-        Some(StepRow { step: Some(step), .. }) if !step.command.is_empty() => Some(step.command.clone()),
-        _ => model.screen_cache.exposure.as_ref()?.next_command().map(str::to_owned),
-    }
+    step_to_fix(model)?.command().map(str::to_owned)
 }
 
-/// Returns the selected step in closing a leak, but only while the list of those steps has the focus.
-fn focused_step(model: &Model) -> Option<&Step> {
-    if model.focused_list() != ListId::LeakSteps {
-        return None;
-    }
-    selected_step(model)?.step
-}
-
-/// If the selected step in closing a leak restarts two or more services, returns the page on which the user confirms
-/// those restarts. Returns `None` otherwise, or if the list of steps does not have the focus.
+/// If the step that `f` carries out restarts two or more services, returns the page that confirms those restarts.
 pub fn restart_page(model: &Model) -> Option<Page> {
-    let services = &focused_step(model)?.services_to_restart;
-    if services.len() <= 1 {
+    let services = &step_to_fix(model)?.step?.services_to_restart;
+    if services.len() <= 1 || !matches!(model.screen(), ScreenId::Leak { .. }) {
         return None;
     }
     let command_lines = services.iter().map(|service| ["service", "update", "--force", service].map(str::to_owned));
@@ -504,8 +508,8 @@ pub fn restart_page(model: &Model) -> Option<Page> {
 
 /// Returns the SQL statement with which a database admin can do the selected step manually.
 pub fn sql_statement(model: &Model) -> Option<String> {
-    let step = focused_step(model)?;
-    (!step.sql.is_empty()).then(|| step.sql.clone())
+    let step = selected_step(model)?.step?;
+    (model.focused_list() == ListId::LeakSteps && !step.sql.is_empty()).then(|| step.sql.clone())
 }
 
 /// Explains the selected step in closing a leak: whether it is done, and how to carry it out.
