@@ -450,8 +450,8 @@ fn a_digit_leaves_a_page_whose_change_is_running() {
 fn a_plan_says_in_sentences_what_happens_to_each_service() {
     let mut play = on(ScreenId::Secrets);
     play.act("rotate").shows("* no problem found");
-    play.keys("<pgdn>").shows("api     3 tasks   get the new file");
-    play.shows("batch   1 task    restarts with the new file");
+    play.shows("api    ***  /run/secrets/db_password  no restart");
+    play.shows("batch  *    /run/secrets/db_password  restart");
     let failed = play.model.cluster.tasks.get_mut("t-batch.1").unwrap();
     failed.state = wardroom_api::v1::TaskState::Failed.into();
     failed.error = "exit code 1".into();
@@ -509,4 +509,26 @@ fn enter_skips_optional_fields_and_the_new_secret_is_selected() {
     play.show(view);
     play.succeed(Outcome::Created(Created { kind: CreatedKind::Secret, name: "zebra".into() }, String::new())).screen();
     assert_eq!(play.model.selected(crate::model::ListId::Secrets), Some("s-zebra"));
+}
+
+#[test]
+fn without_a_quorum_a_form_and_the_fix_say_which_managers_to_start() {
+    for keys in ["4nkey", "1f"] {
+        let mut play = on(ScreenId::Secrets);
+        play.model.cluster.unreachable_managers.extend(["id-mgr-2", "id-mgr-3"].map(|id| (id.into(), "down".into())));
+        play.recount();
+        play.buffer();
+        play.burst(keys).shows("no quorum: start mgr-2 or mgr-3");
+    }
+}
+
+#[test]
+fn warnings_leave_the_steps_of_a_rotation_in_view() {
+    let mut play = on(ScreenId::Secrets);
+    play.select("db_password").act("rotate");
+    let page = play.model.operation.as_mut().unwrap();
+    page.value_warnings = (0..20).map(|number| format!("warning {number}")).collect();
+    page.describe_plan(&play.model.cluster, play.now_ms);
+    play.shows("Erase v4");
+    play.shows("warning 5");
 }

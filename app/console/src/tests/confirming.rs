@@ -6,7 +6,7 @@ use wardroom_commands::output::{Note, NoteLevel, Outcome, Transcript};
 use wardroom_view::testing;
 
 use super::play::{Play, play, success};
-use super::slips::{shell, with_given};
+use super::slips::shell;
 use super::steps::{on, on_sized};
 use crate::model::ScreenId;
 use crate::operations::catalog::operators;
@@ -70,21 +70,14 @@ fn after_stray_text_enter_and_y_confirm() {
 
 #[test]
 fn a_value_that_begins_with_y_runs_nothing_and_is_not_taken_in_part() {
-    let mut manual = with_given("db_password");
-    manual.keys(OPEN_SECRET).keys(ROTATE);
     let mut switched = rotation_of_generated_value();
     switched.keys("<right>");
-    for mut play in [manual, switched, play(":secret create pw<enter><tab>")] {
+    for mut play in [switched, play(":secret create pw<enter><tab>")] {
         play.keys("yellow");
         play.shows("nothing was changed");
         play.hides("hidden)");
         assert_eq!(play.changes(), 0);
     }
-}
-
-#[test]
-fn the_first_letter_chooses_where_a_value_comes_from() {
-    play(":secret create pw<enter><tab>f").shows("* from a file");
 }
 
 #[test]
@@ -94,7 +87,7 @@ fn a_value_from_a_source_has_a_choice_of_sources_and_a_path_of_its_own() {
         let credentials = testing::secret(name, format!("source/{name}"));
         play.model.cluster.sources.insert(credentials.id.clone(), credentials);
     }
-    play.keys(":secret create pw<enter><tab>a<tab>v<tab>kv/app");
+    play.keys(":secret create pw<enter><tab><left><tab>v<tab>kv/app");
     assert_eq!(shell(&play), "wardroom secret create pw --from vault:kv/app");
 }
 
@@ -142,7 +135,7 @@ fn the_page_of_a_removed_secret_does_not_move_on_to_the_next_row() {
 #[test]
 fn the_plan_of_a_rotation_shows_the_new_name_behind_the_same_file() {
     let mut play = on(ScreenId::Secrets);
-    play.select("pay_tls_key").act("rotate").shows("pay_tls_key_v3 ---+-> edge **  /run/secrets/pay_tls_key");
+    play.select("pay_tls_key").act("rotate").shows("pay_tls_key_v3 ---+-> edge  **  /run/secrets/pay_tls_key");
     play.shows("Store              Deliver            Watch              Erase v2");
     play.keys("<tab><tab> ").shows("Keep v2");
 }
@@ -183,8 +176,8 @@ fn revoking_starts_with_the_whole_secret_and_offers_its_versions() {
     play.select("pay_tls_key").act("revoke");
     play.shows("wardroom secret revoke pay_tls_key");
     play.shows("Type pay_tls_key to confirm");
-    play.shows("* all of pay_tls_key, used by 1 service now");
-    play.shows("o v2, used by 1 service now");
+    play.shows("* all of pay_tls_key");
+    play.shows("o v2, current");
     play.keys("<tab><right>");
     play.shows("secret prune --keep 0 pay_tls_key");
 }

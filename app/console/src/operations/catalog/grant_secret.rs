@@ -146,7 +146,7 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
     let mut form = Form::default();
     let mut add = |label, items: Vec<Item>, name: &mut String| {
         let preselected = items.iter().position(|item| item.label == *name);
-        let without_grant = || items.iter().position(|item| !item.note.ends_with(HAS_IT));
+        let without_grant = || items.iter().position(|item| !item.is_granted);
         let cursor = preselected.or_else(without_grant).unwrap_or(0);
         if proposes_pair {
             name.clone_from(&items[cursor].label);
@@ -198,6 +198,7 @@ fn service_items(view: &ClusterView, secret: &str, is_flat: bool) -> Vec<Item> {
             label: service_name(service).to_owned(),
             stack: stack_name(service).filter(|_| !is_flat).map(str::to_owned),
             note: if has_it { format!("{task_count}, {HAS_IT}") } else { task_count },
+            is_granted: has_it,
         }
     });
     let mut items: Vec<Item> = items.collect();
@@ -213,6 +214,7 @@ pub(super) fn secret_items(view: &ClusterView, service: &str) -> Vec<Item> {
     for grant in view.service_named(service).into_iter().flat_map(grants::of_service) {
         if let Ok(index) = items.binary_search_by_key(&&grant.secret_name, |item| &item.label) {
             HAS_IT.clone_into(&mut items[index].note);
+            items[index].is_granted = true;
         }
     }
     items

@@ -2,7 +2,6 @@
 
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Secret;
-use wardroom_view::format::count;
 use wardroom_view::{Capabilities, secrets};
 
 use crate::operations::Page;
@@ -64,12 +63,8 @@ pub fn old_versions_page(view: &ClusterView, secret: &Secret) -> Page {
 
 /// Returns the options for what to revoke, each with its label: all old versions, a single one, or the whole secret.
 fn scope_options(view: &ClusterView, secret: &Secret) -> Vec<(Scope, String)> {
-    let usage = match view.services_granted(&secret.id).count() {
-        0 => String::new(),
-        services => format!(", used by {} now", count(services, "service")),
-    };
-    let newest_first = secret.versions.iter().rev().map(|version| version.number);
-    let old_versions: Vec<u32> = newest_first
+    let numbers = secret.versions.iter().map(|version| version.number);
+    let old_versions: Vec<u32> = numbers
         .filter(|number| secrets::is_value_stored(view, &secret.id, *number) && *number != secret.current)
         .collect();
 
@@ -79,12 +74,12 @@ fn scope_options(view: &ClusterView, secret: &Secret) -> Vec<(Scope, String)> {
         options.push((Scope::OldVersions, "only old versions".to_owned()));
     }
     for number in old_versions {
-        options.push((Scope::Version(number), format!("v{number}, an old version")));
+        options.push((Scope::Version(number), format!("v{number}")));
     }
     if has_current_version {
-        options.push((Scope::Version(secret.current), format!("v{}{usage}", secret.current)));
+        options.push((Scope::Version(secret.current), format!("v{}, current", secret.current)));
     }
-    options.push((Scope::WholeSecret, format!("all of {}{usage}", secret.name)));
+    options.push((Scope::WholeSecret, format!("all of {}", secret.name)));
     options
 }
 

@@ -13,6 +13,8 @@ pub struct Item {
     /// The stack below which the item is listed. The items of one stack must follow each other.
     pub stack: Option<String>,
     pub note: String,
+    /// Whether the grant that this item stands for exists already.
+    pub is_granted: bool,
 }
 
 impl Item {

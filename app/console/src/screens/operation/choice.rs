@@ -8,7 +8,7 @@ use crate::operations::form::{Field, Options};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{COLUMN_GAP, line_at};
 use crate::theme::symbol;
-use crate::widgets::{SafeText, Text, dim, heading, key, plain, to_u16, warning};
+use crate::widgets::{SafeText, Text, dim, good, heading, key, plain, to_u16, warning};
 
 /// Returns the number of lines used.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, field: &Field, options: &Options, is_focused: bool) -> u16 {
@@ -143,6 +143,7 @@ fn name(options: &Options, index: usize) -> &str {
 fn item_text(options: &Options, index: usize, name_width: usize) -> Text {
     let mark = match (options.ticked.is_some(), options.is_chosen(index)) {
         (true, true) => key("[x]"),
+        (true, false) if options.items[index].is_granted => good(format!(" {} ", symbol::GOOD)),
         (true, false) => dim("[ ]"),
         (false, true) => key(symbol::GOOD),
         (false, false) => dim(symbol::WAITING),

@@ -2,17 +2,17 @@
 
 use ratatui::layout::Rect;
 
-use super::choice;
+use super::{choice, creation};
 use crate::effect::PathInfo;
 use crate::input::LineInput;
 use crate::keymap::{self, Action};
 use crate::model::{Model, OperationPage};
 use crate::operations::form::{Field, Input, PathUse};
 use crate::screens::Canvas;
-use crate::screens::parts::layout::{COLUMN_GAP, MARGIN, from_line, line_at, width_from};
+use crate::screens::parts::layout::{COLUMN_GAP, MARGIN, blank_line_if, from_line, width_from};
 use crate::screens::parts::text::join_texts;
 use crate::theme::{Tint, Tone, symbol};
-use crate::widgets::{Text, accent, bad, dim, good, key, plain, strong, styled, to_u16};
+use crate::widgets::{Text, bad, dim, good, key, plain, strong, styled, to_u16};
 
 const MIN_LABEL_WIDTH: usize = 8;
 /// The usual widths of a field for text and for a number. A field grows with its content.
@@ -22,9 +22,11 @@ const NUMBER_WIDTH: u16 = 8;
 const MIN_TEXT_WIDTH: u16 = 14;
 /// The width that a field needs in addition to its content: both edges and the cursor.
 const FIELD_PADDING: u16 = 3;
-/// An open list leaves this many lines for the plan, or for the line that says what is missing.
-const PLAN_HEIGHT_WHILE_CHOOSING: u16 = 8;
-const ERROR_HEIGHT: u16 = 3;
+/// An open list leaves at least this many lines for the plan.
+const PLAN_HEIGHT_WHILE_CHOOSING: u16 = 9;
+/// With this many lines, blank lines separate the groups of fields. The short plan of a new secret allows that sooner.
+const MIN_HEIGHT_FOR_GAPS: u16 = 30;
+const MIN_CREATION_HEIGHT_FOR_GAPS: u16 = 18;
 
 /// Draws the form, which shares the lines above `plan_bottom` with the plan. Returns the first line below the form.
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model, page: &OperationPage) -> u16 {
@@ -33,28 +35,33 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model
     let fields = form.visible_indexes().into_iter().map(|index| &form.fields[index]).enumerate();
     let label_width = fields.clone().map(|(_, field)| field.label.len()).max().unwrap_or(0).max(MIN_LABEL_WIDTH);
     let (folded, fields): (Vec<_>, Vec<_>) = fields.partition(|(_, field)| field.is_rare && !is_unfolded);
-    let plan_height = if page.operation.is_ok() { PLAN_HEIGHT_WHILE_CHOOSING } else { ERROR_HEIGHT };
+    let plan_height = PLAN_HEIGHT_WHILE_CHOOSING.max(area.height / 3).min(area.height / 2);
+    let creates_secret = creation::name_field(page).is_some();
+    let has_gaps = area.height >= if creates_secret { MIN_CREATION_HEIGHT_FOR_GAPS } else { MIN_HEIGHT_FOR_GAPS };
     let label_x = area.x + MARGIN;
     let input_x = label_x + to_u16(label_width) + COLUMN_GAP;
 
     let mut y = area.y;
     for (row, (position, field)) in fields.iter().enumerate() {
+        y += blank_line_if(has_gaps && (row == 0 || field.options().is_some()));
         if y >= area.bottom() {
             return y;
         }
         let is_focused = form.focus == *position;
-        canvas.text((label_x, y), input_x - label_x, if is_focused { strong(field.label) } else { plain(field.label) });
-        if is_focused {
-            canvas.text((area.x, y), MARGIN, accent(symbol::FOCUS.to_string()));
-        }
+        canvas.text((label_x, y), input_x - label_x, if is_focused { key(field.label) } else { plain(field.label) });
         let later_lines = to_u16(fields.len() - row - 1 + folded.len().min(1)) + plan_height;
         let height = plan_bottom.saturating_sub(y + later_lines).max(2).min(area.bottom() - y);
         let input_area = Rect { x: input_x, y, width: width_from(area, input_x), height };
         y += draw_input(canvas, input_area, model, page, field, is_focused);
     }
+    y += blank_line_if(has_gaps && creates_secret && !folded.is_empty());
     if !folded.is_empty() && y < area.bottom() {
         let summary = join_texts(folded.iter().map(|(_, field)| summary(field)), ", ");
-        canvas.text((label_x, y), width_from(area, label_x), dim(format!("{} ", symbol::INTO)) + summary.dimmed());
+        canvas.text(
+            (label_x, y),
+            width_from(area, label_x),
+            dim(format!("{} more: ", symbol::INTO)) + summary.dimmed(),
+        );
         y += 1;
     }
 
@@ -63,8 +70,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, plan_bottom: u16, model: &Model
     } else if let Some(button) = run_button(model, page)
         && y < area.bottom()
     {
-        canvas.text((label_x, y), width_from(area, label_x), button);
-        canvas.select(line_at(area, y));
+        let end = canvas.chip((input_x, y), width_from(area, input_x), button, Tint::Accent);
+        canvas.select(Rect::new(input_x, y, end - input_x, 1));
         y += 1;
     }
     y

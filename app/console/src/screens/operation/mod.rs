@@ -10,19 +10,23 @@ mod outline;
 mod plan;
 mod routes;
 
-use ratatui::layout::Rect;
+use ratatui::layout::{Margin, Rect, Size};
 use wardroom_api::v1::{self, PlanAction, Secret};
 use wardroom_commands::advice::Advice;
 
 use super::parts::layout::{
-    BLANK_LINE, COLUMN_GAP, MARGIN, blank_line_if, first_lines, from_line, width_from, wrap_width,
+    BLANK_LINE, BOX_INSET, COLUMN_GAP, MARGIN, blank_line_if, first_lines, from_line, width_from, wrap_width,
 };
-use super::{Canvas, map};
+use super::{Canvas, draw_screen, map};
 use crate::model::{Model, OperationPage};
-use crate::operations::CombinedPlan;
+use crate::operations::{CombinedPlan, OperationId, Origin, Subject};
 use crate::theme::{Tone, symbol};
-use crate::widgets::{Text, accent, bad, below, dim, plain, strong, styled, to_u16, wrap};
+use crate::widgets::boxes::Border;
+use crate::widgets::{Text, bad, below, dim, plain, strong, styled, to_u16, wrap};
 
+/// In an area of at least this size, the page is a dialog, because it would otherwise leave most of the screen empty.
+const MIN_SIZE_FOR_DIALOG: Size = Size::new(150, 44);
+const DIALOG_WIDTH: u16 = 128;
 const MIN_PLAN_HEIGHT: u16 = 2;
 /// If the plan has at least this many lines, blank lines separate it from the form above and from what follows below.
 const MIN_PLAN_HEIGHT_FOR_GAPS: u16 = 6;
@@ -35,14 +39,21 @@ const MAX_COMMANDS: usize = 3;
 const MIN_HEIGHT_FOR_ALL_COMMANDS: u16 = 30;
 /// The width that a wrapped command line needs for the prompt `$ ` at its start and the backslash at its end.
 const COMMAND_DECORATION_WIDTH: usize = 4;
-/// If a plan does not fit on the page, at most this many lines of its "In detail" part are shown until the user
-/// scrolls.
-const MAX_INITIAL_DETAILS: usize = 10;
-/// If fewer lines than this are left for the plan's "In detail" part, it is not shown until the user scrolls, since
-/// little more than its title would fit.
-const MIN_INITIAL_DETAILS: usize = 4;
 
 pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) {
+    if area.width < MIN_SIZE_FOR_DIALOG.width || area.height < MIN_SIZE_FOR_DIALOG.height {
+        return draw_page(canvas, area, model, page);
+    }
+    // Only the bottom edge follows the content, so that no field moves while the user types.
+    let room = area.inner(Margin::new((area.width - DIALOG_WIDTH) / 2, area.height / 12));
+    draw_page(canvas, room, model, page);
+    let content = Rect { height: room.height - canvas.unused_area(room).height, ..room };
+    let frame = content.outer(Margin::new(BOX_INSET, BOX_INSET));
+    canvas.draw_behind(area, frame.outer(Margin::new(MARGIN, 0)), |canvas| draw_screen(canvas, area, model));
+    canvas.draw_border(frame, Border::Solid(Tone::Accent));
+}
+
+fn draw_page(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &OperationPage) {
     let title = match &page.overview {
         Some(overview) if page.operation.is_ok() && !page.page.has_own_wording => overview.title.clone(),
         _ => page.page.title(),
@@ -53,10 +64,14 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     // Measure the confirmation field and the command lines first, because the form and the plan get the rest.
     let max_commands = if area.height >= MIN_HEIGHT_FOR_ALL_COMMANDS { MAX_COMMANDS } else { 1 };
     // `options.advice` adds options such as `--context prod` to the commands, so that they reach this cluster.
-    let commands = command_lines(page, &model.options.advice, width, max_commands);
+    let mut commands = command_lines(page, &model.options.advice, width, max_commands);
+    // On a small page, an open list needs the lines more than a long command does.
+    if max_commands == 1 && commands.len() > 1 && page.page.form.focused_list().is_some() {
+        commands.clear();
+    }
     let prompt = confirmation_prompt(page, width);
     let prompt_height = confirmation_height(&prompt, width);
-    let footer_height = prompt_height + to_u16(commands.len()) + BLANK_LINE;
+    let footer_height = prompt_height + to_u16(commands.len());
 
     let plan_bottom = inner.bottom().saturating_sub(footer_height);
     let form_bottom = form::draw(canvas, inner, plan_bottom, model, page);
@@ -72,9 +87,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
         draw_confirmation(canvas, footer, page, &prompt);
     }
     // A small page has no room for a map, so its commands stay in one place, at the bottom.
-    let commands_y = if max_commands == 1 { plan_bottom + prompt_height + BLANK_LINE } else { 0 };
+    let commands_y = if max_commands == 1 { plan_bottom + prompt_height } else { 0 };
     canvas.lines(from_line(inner, commands_y.max(footer.y + prompt_height)), commands);
-    if let Some(secret) = changed_secret(model, page) {
+    // The map says where the secret is now, which old data cannot tell.
+    if let Some(secret) = changed_secret(model, page).filter(|_| model.stale_since_ms().is_none()) {
         map::draw_in_free_space(canvas, area, model, secret);
     }
 }
@@ -92,8 +108,21 @@ fn title_note(model: &Model, page: &OperationPage) -> Text {
     note
 }
 
-/// The secret that the operation revokes or rotates, if it changes exactly one.
+/// The secret that the page grants, if the user has opened it on one.
+fn granted_secret<'a>(model: &'a Model, page: &OperationPage) -> Option<&'a Secret> {
+    match (&page.page.origin, page.page.subjects.first()) {
+        (Some(Origin::Action(OperationId::GrantSecret)), Some(Subject::Secret(secret))) => {
+            model.cluster.secrets.get(&secret.id)
+        }
+        _ => None,
+    }
+}
+
+/// The secret that the operation grants, revokes or rotates, if it changes exactly one.
 fn changed_secret<'a>(model: &'a Model, page: &OperationPage) -> Option<&'a Secret> {
+    if let Some(secret) = granted_secret(model, page) {
+        return Some(secret);
+    }
     let plan = &page.plan.as_ref()?.plan;
     let rotated_ids = plan.rotated.as_ref().map_or_default(|rotated| rotated.secret_ids.as_slice());
     match (plan.revoked.as_slice(), rotated_ids) {
@@ -132,7 +161,8 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operatio
     let visible_count = if lines.len() <= full_height {
         lines.len()
     } else if page.top == 0 {
-        height_before_scrolling(summary_len, scroll_height)
+        // The details start with a heading, and a part of them would say little.
+        summary_len.min(scroll_height)
     } else {
         scroll_height
     };
@@ -142,12 +172,13 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operatio
     canvas.geometry.plan_max_top = Some(max_top);
     let lines_below = max_top - top;
     let shows_whole_summary = top == 0 && summary_len <= visible_count;
+    let gap = if verdict.width() > 0 { "   " } else { "" };
     let scroll_hint = if lines_below == 0 {
         Text::default()
     } else if shows_whole_summary {
-        dim("   pgdn: the details")
+        dim(format!("{gap}pgdn: the details"))
     } else {
-        dim(format!("   {lines_below} more: pgdn"))
+        dim(format!("{gap}{lines_below} more: pgdn"))
     };
 
     let note = verdict + scroll_hint;
@@ -161,15 +192,6 @@ fn draw_plan(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operatio
     };
     canvas.lines(text_area, lines.into_iter().skip(top).take(visible_count));
     area.bottom()
-}
-
-/// Returns how many lines of an operation's plan are shown before the user scrolls, if it does not all fit. The plan
-/// has `summary_len` lines of summary, then details such as object names. Only a few of those are included, so that the
-/// verdict on whether the operation can go ahead stays near the summary.
-fn height_before_scrolling(summary_len: usize, max_height: usize) -> usize {
-    let details_fit = summary_len + MIN_INITIAL_DETAILS <= max_height;
-    let details_len = if details_fit { MAX_INITIAL_DETAILS } else { 0 };
-    max_height.min(summary_len + details_len)
 }
 
 /// Returns the shell commands that are equivalent to the operation on this page, wrapped to `width`. `advice` adds the
@@ -238,18 +260,17 @@ fn confirmation_height(prompt: &[String], width: usize) -> u16 {
     if field_fits_beside(prompt, width) { height } else { height + 1 }
 }
 
-/// Whether the prompt is a single line that leaves at least half of the width for the field.
+/// Whether the prompt is a single line that leaves enough width to type its name.
 fn field_fits_beside(prompt: &[String], width: usize) -> bool {
-    matches!(prompt, [only_line] if plain(only_line).width() * 2 <= width)
+    /// The words around the name are this much wider than the gap and the edges of the field.
+    const SPARE_WIDTH: usize = 11;
+    matches!(prompt, [only_line] if plain(only_line).width() * 2 <= width + SPARE_WIDTH)
 }
 
 /// Draws the prompt `Type NAME to confirm` and the input field for that name. The prompt is wrapped rather than cut,
 /// because the user has to see the whole name to type it.
 fn draw_confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, prompt: &[String]) {
     canvas.lines(area, prompt.iter().map(strong));
-    if page.name_to_confirm().is_some() && !area.is_empty() {
-        canvas.text((area.x, area.y), MARGIN, accent(symbol::FOCUS.to_string()));
-    }
     let (x, y) = if field_fits_beside(prompt, wrap_width(area)) {
         (area.x + MARGIN + to_u16(plain(&prompt[0]).width()) + COLUMN_GAP, area.y)
     } else {

@@ -3,14 +3,15 @@
 
 use std::collections::BTreeMap;
 
+use wardroom_api::ClusterView;
 use wardroom_api::v1::CheckLevel;
 use wardroom_commands::output::{Overview, Plan};
 use wardroom_view::format::number;
-use wardroom_view::plan_text::{Outline, PlanLine, Route, RouteChange, Verb, summary};
+use wardroom_view::plan_text::{Outline, PlanLine, RouteChange, Verb, summary};
 
 use super::{creation, outline, routes};
 use crate::model::{Model, OperationPage};
-use crate::operations::ConsoleChange;
+use crate::operations::{ConsoleChange, quorum_recovery};
 use crate::screens::parts::layout::MARKER_WIDTH;
 use crate::screens::parts::text::{horizontal_rule, join_texts, wrap_styled};
 use crate::theme::{Tone, symbol};
@@ -30,9 +31,10 @@ const TITLE_SPACING: usize = 8;
 const SCROLL_HINT_WIDTH: usize = 16;
 /// A step of the plan shows one cross for each secret file that it affects, unless there are more files than this.
 const MAX_FILE_MARKS: usize = 8;
-/// A plan that changes grants has a diagram of them. The diagram goes above the steps if it has at most this many
-/// lines, and otherwise below them.
-const MAX_LEADING_ROUTES_HEIGHT: usize = 6;
+/// A plan that changes grants has a diagram of them. The diagram goes above the steps if at most this many
+/// grants change, and otherwise below them.
+const MAX_LEADING_ROUTES: usize = 5;
+const MAX_FILES_WITHOUT_DETAILS: usize = 3;
 
 /// One block of lines in a plan, such as the warnings or the steps. Blank lines separate the blocks if there is space.
 type Part = Vec<Text>;
@@ -56,15 +58,22 @@ pub fn title(page: &OperationPage) -> &'static str {
 
 /// Lays out the plan for an area of this size, or explains why there is no plan.
 pub fn lay_out(model: &Model, page: &OperationPage, width: usize, height: usize) -> Layout {
-    let new_secret = if page.is_refused() { Vec::new() } else { creation::lines(model, page, width) };
+    if let Some(lines) = quorum_problem(model, page, width) {
+        return Layout { lines, ..Layout::default() };
+    }
     if let Some(lines) = input_problem(page, width) {
-        return Layout { lines: join_parts(vec![lines, new_secret], height), ..Layout::default() };
+        let free_height = height.saturating_sub(lines.len());
+        let new_secret = creation::lines(model, page, width, free_height);
+        let preview = routes::fit(&routes::preview(model, page), width, free_height);
+        // The drawings go first, so that they stay in place when the form is complete.
+        return Layout { lines: join_parts(vec![new_secret, preview, lines], height), ..Layout::default() };
     }
     if page.is_plan_outdated && page.is_planning_deferred() {
         return Layout { lines: vec![dim("the plan appears when you leave this field")], ..Layout::default() };
     }
     let (Some(plan), Some(overview)) = (&page.plan, &page.overview) else {
-        return Layout { lines: vec![dim("preparing the plan ...")], ..Layout::default() };
+        let text = if model.stale_since_ms().is_some() { "waiting for a leader" } else { "preparing the plan" };
+        return Layout { lines: vec![dim(format!("{text} ..."))], ..Layout::default() };
     };
 
     // A line that names an object (its subject) is a step of the plan. The other lines are results of checks.
@@ -74,19 +83,30 @@ pub fn lay_out(model: &Model, page: &OperationPage, width: usize, height: usize)
     let is_too_long = step_lines(all_steps.clone(), loss_heading(page), width).len() > height;
     let steps = summary::summarize(&all_steps, is_too_long);
     let mut details = Vec::new();
+    let checks = summary::merge_warnings(overview.text.checks_besides_verdict());
+    // The outline of a small rotation is complete, unless warnings take its room.
+    let is_small =
+        overview.text.outline.as_ref().is_some_and(|outline| outline.files.len() <= MAX_FILES_WITHOUT_DETAILS);
+    let outlined_steps = if is_small && checks.is_empty() { Vec::new() } else { outlined_steps };
     let detailed_steps: Vec<&PlanLine> = outlined_steps.iter().copied().chain(&steps.details).collect();
     if !detailed_steps.is_empty() {
         details.extend([Text::default(), strong("In detail")]);
         details.extend(step_lines(detailed_steps, loss_heading(page), width));
     }
-    let checks = summary::merge_warnings(overview.text.checks_besides_verdict());
     details.extend(names_behind_counts(checks.iter().chain(outlined_steps).chain(&steps.counting_lines), width));
 
-    let main_steps = steps.lines.iter().collect();
+    // For a random value, the form and the drawing say all that this step does.
+    let is_drawn = creation::name_field(page).is_some() && page.lines[0].iter().any(|arg| arg == "--generate");
+    let is_repeated = |step: &PlanLine| is_drawn && step.verb == Verb::Creates && step.level == CheckLevel::Ok;
+    let main_steps: Vec<&PlanLine> = steps.lines.iter().filter(|step| !is_repeated(step)).collect();
     let (verdict, mut parts) = if plan.plan.revoked.is_empty() {
-        let mut parts = change_parts(page, overview, &checks, main_steps, width, height);
-        parts.insert(1, new_secret);
-        let verdict = place_verdict(page, overview, &mut parts, width, height);
+        let build = |height| change_parts(&model.cluster, page, overview, &checks, &main_steps, (width, height));
+        let may_scroll = !details.is_empty() || total_height(&build(height)) > height;
+        let (verdict, long_verdict) = place_verdict(page, overview, width, may_scroll);
+        let height = height.saturating_sub(long_verdict.len());
+        let mut parts = build(height);
+        parts.insert(1, creation::lines(model, page, width, height.saturating_sub(total_height(&parts).max(1))));
+        parts[0].splice(..0, long_verdict);
         (verdict, parts)
     } else {
         (Text::default(), revocation_parts(&plan.plan, overview, main_steps, width))
@@ -94,6 +114,20 @@ pub fn lay_out(model: &Model, page: &OperationPage, width: usize, height: usize)
     let operation_details = page.operation.as_ref().map_or_default(|operation| operation.details.as_slice());
     parts.push(operation_details.iter().chain(&page.failure_output).cloned().collect());
     Layout { verdict, lines: join_parts(parts, height), details }
+}
+
+/// Says how to get the quorum back, if the plan waits for that, or was made before the quorum was lost.
+fn quorum_problem(model: &Model, page: &OperationPage, width: usize) -> Option<Vec<Text>> {
+    let needs_quorum = match page.operation.as_ref().map(|operation| operation.command.noun) {
+        Ok("demo") => false,
+        Ok("secret" | "service") => page.operation.as_ref().is_ok_and(|operation| operation.changes),
+        _ => page.planning.is_some(),
+    };
+    if !needs_quorum || !model.cluster.has_lost_quorum() {
+        return None;
+    }
+    let [problem, advice] = quorum_recovery(&model.cluster);
+    Some([bullet(&bad(symbol::BAD), &problem, width), bullet(&Text::default(), &advice, width)].concat())
 }
 
 /// Explains what is wrong with the form, or what it still lacks. `None` if the form is complete.
@@ -139,42 +173,39 @@ fn join_parts(parts: Vec<Part>, height: usize) -> Vec<Text> {
     lines
 }
 
-/// Builds the blocks of lines for the plan of any operation except a revocation. The first block has the results of the
-/// checks, and may be empty.
+/// Builds the blocks of lines for the plan of any operation except a revocation. The first block has what must be read
+/// first, and may be empty.
 fn change_parts(
+    view: &ClusterView,
     page: &OperationPage,
     overview: &Overview,
     checks: &[PlanLine],
-    steps: Vec<&PlanLine>,
-    width: usize,
-    height: usize,
+    steps: &[&PlanLine],
+    (width, height): (usize, usize),
 ) -> Vec<Part> {
     let mut parts = vec![checks.iter().flat_map(|check| check_lines(check, width)).collect()];
     if let Some(outline) = &overview.text.outline {
-        parts.extend([step_lines(steps, loss_heading(page), width), outline::steps(outline, width)]);
-        let gaps = parts.iter().filter(|part| !part.is_empty()).count();
-        parts.insert(1, outline::files(outline, width, height.saturating_sub(total_height(&parts) + gaps)));
+        parts.push(step_lines(steps.to_vec(), loss_heading(page), width));
+        // The outline goes above the warnings, which may be many, and shrinks to leave room for them.
+        let free_height = height.saturating_sub(total_height(&parts));
+        let position = usize::from(page.is_refused());
+        parts.splice(position..position, outline::parts(view, outline, width, free_height));
         return parts;
     }
 
-    let totals = totals_line(&steps, loss_heading(page));
-    let steps = step_lines(steps, loss_heading(page), width);
+    let totals = totals_line(steps, loss_heading(page));
+    let steps = step_lines(steps.to_vec(), loss_heading(page), width);
     if let Some(totals) = totals
         && steps.len() > height
     {
         parts.push(vec![totals]);
     }
 
-    // If the diagram of all grants does not fit, it shows only the grants that change.
     let free_height = height.saturating_sub(total_height(&parts) + steps.len());
-    let mut routes = routes::lines(&overview.routes, width);
-    if routes.len() > free_height {
-        let changed_routes: Vec<Route> =
-            overview.routes.iter().filter(|route| route.change != RouteChange::Unchanged).cloned().collect();
-        routes = routes::lines(&changed_routes, width);
-    }
+    let routes = routes::fit(&overview.routes, width, free_height);
+    let changed_count = overview.routes.iter().filter(|route| route.change != RouteChange::Unchanged).count();
     // The diagram goes first only if it is short and does not push any step out of view.
-    if routes.len() <= free_height.min(MAX_LEADING_ROUTES_HEIGHT) {
+    if routes.len() <= free_height && changed_count <= MAX_LEADING_ROUTES {
         parts.extend([routes, steps]);
     } else {
         parts.extend([steps, routes]);
@@ -183,16 +214,15 @@ fn change_parts(
 }
 
 /// Returns the verdict, the sentence on whether the operation can go ahead, if it fits beside the title. Otherwise
-/// wraps it, inserts it at the start of `parts`, and returns an empty text.
-fn place_verdict(page: &OperationPage, overview: &Overview, parts: &mut [Part], width: usize, height: usize) -> Text {
+/// returns an empty text, and the wrapped lines with which the plan starts.
+fn place_verdict(page: &OperationPage, overview: &Overview, width: usize, may_scroll: bool) -> (Text, Vec<Text>) {
     let (level, sentence) = verdict(page, overview);
     let verdict = level_marker(level) + plain(format!(" {sentence}"));
-    let scroll_hint_width = if total_height(parts) > height { SCROLL_HINT_WIDTH } else { 0 };
+    let scroll_hint_width = if may_scroll { SCROLL_HINT_WIDTH } else { 0 };
     if title(page).len() + TITLE_SPACING + verdict.width() + scroll_hint_width <= width {
-        return verdict;
+        return (verdict, Vec::new());
     }
-    parts[0].splice(..0, bullet(&level_marker(level), sentence, width));
-    Text::default()
+    (Text::default(), bullet(&level_marker(level), sentence, width))
 }
 
 /// Returns the sentence that says whether the operation can go ahead, and the level that decides its symbol.
@@ -233,13 +263,14 @@ fn revocation_parts(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, wid
 /// Lists what a revocation leaves behind, such as backups that contain the value, each with advice.
 fn what_will_remain_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> Part {
     let warnings = summary::merge_warnings(warnings.iter().copied());
-    let mut items: Vec<Text> = warnings.iter().flat_map(|check| check_lines(check, width)).collect();
+    let mut items = Vec::new();
     let widest_remainder = plan.remains.iter().map(|remainder| plain(&remainder.what).width()).max().unwrap_or(0);
     let indent = (usize::from(MARKER_WIDTH) + widest_remainder + STEP_COLUMN_GAP).min(width / 2);
     for remainder in &plan.remains {
         let head = warning(symbol::WARNING) + plain(format!(" {} ", remainder.what));
         items.extend(hanging_indent(head, indent, wrap_styled(&remainder.advice, width - indent, Tone::Dim)));
     }
+    items.extend(warnings.iter().flat_map(|check| check_lines(check, width)));
     if items.is_empty() {
         items.push(good(symbol::GOOD) + dim(" no known backup or running program has the value"));
     }
@@ -354,7 +385,10 @@ fn step_lines(mut steps: Vec<&PlanLine>, loss_heading: &'static str, width: usiz
     steps.sort_by_key(|step| step.verb);
     let max_width = MAX_SUBJECT_WIDTH.max(width / 3);
     let subject_x = if steps.iter().all(|step| step.verb == Verb::None) { 0 } else { HEADING_WIDTH };
-    let amount_x = subject_x + column_width(steps.iter().map(|step| step_subject(step).width()), max_width);
+    // A longer subject gets a line of its own, so it does not widen the column.
+    let subject_widths = steps.iter().map(|step| step_subject(step).width()).filter(|width| *width <= max_width);
+    let amount_x = subject_x + column_width(subject_widths, max_width);
+    let amount_x = amount_x.max(MARKER_WIDTH.into());
     let description_x = amount_x + column_width(steps.iter().map(|step| plain(&step.amount).width()), max_width);
 
     let mut lines = Vec::new();

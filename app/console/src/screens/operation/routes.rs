@@ -1,15 +1,19 @@
 //! Lays out the diagram in the plan for a change of grants. Each grant is one row, called a route, in which horizontal
 //! lines (wires) connect the secret, the service, the file name and the workers.
 
+use wardroom_api::v1::Grant;
 use wardroom_view::format;
-use wardroom_view::plan_text::{Route, RouteChange};
+use wardroom_view::plan_text::{GrantEdit, Route, RouteChange, grants};
 
+use super::granted_secret;
+use crate::model::{Model, OperationPage};
+use crate::operations::catalog::edit_config::is_config;
 use crate::screens::parts::layout::rows_that_fit;
 use crate::theme::{Tone, symbol};
-use crate::widgets::{SafeText, Text, accent, bad, dim, heading, plain, strong, styled};
+use crate::widgets::{Text, accent, bad, dim, heading, plain, strong, styled};
 
-/// The maximum number of lines that the diagram spends on grants that the operation does not change.
-const MAX_UNCHANGED_LINES: usize = 3;
+/// The numbers of lines that the diagram tries to spend on grants that the operation does not change.
+const UNCHANGED_LINES: [usize; 3] = [12, 3, 2];
 /// The minimum width of the horizontal line between two columns in the diagram of grants, with the spaces around it.
 const WIRE_WIDTH: usize = 5;
 /// The extra width of the line after a secret's name, for the `┬` at which it splits into one line for each grant.
@@ -18,41 +22,25 @@ const JUNCTION_WIDTH: usize = 1;
 const BRANCH_WIDTH: usize = 4;
 /// The minimum width of the diagram's last column, which shows the workers and a note such as `taken away`.
 const MIN_WORKERS_WIDTH: usize = "12 workers  taken away".len();
-/// If space is short, the names of services with unchanged grants are shortened, but not below this width.
-const MIN_SHORTENED_NAME_WIDTH: usize = 16;
 
 /// The column widths of the diagram of grants. Each includes the horizontal line that leads to the next column.
 struct Columns {
     secret: usize,
     service: usize,
-    /// The width of the `FILE` column, or 0 if it is omitted to save space. It is omitted only if every file is named
-    /// after its secret.
     file: usize,
     workers: usize,
 }
 
 impl Columns {
-    /// Chooses column widths that fit into `width`. If space is short, it first shortens the names of services whose
-    /// grants do not change. Then it omits the `FILE` column by giving it the width 0, provided that the column would
-    /// only repeat the secrets' names. Returns `None` if that is not enough.
+    /// Chooses column widths that fit into `width`. Returns `None` if the names are too long for that.
     fn fit(routes: &[Route], width: usize) -> Option<Self> {
         let secret_label_width = max_width(routes, |route| secret_label(route).width()).max("SECRET".len());
         let secret = secret_label_width + JUNCTION_WIDTH + WIRE_WIDTH;
-        let mut service = max_width(routes, |route| route.service.len()).max("SERVICE".len()) + WIRE_WIDTH;
-        let mut file = max_width(routes, |route| plain(file_label(route)).width()).max("FILE".len()) + WIRE_WIDTH;
-        let available_width = width.checked_sub(secret + MIN_WORKERS_WIDTH)?;
-
-        if service + file > available_width {
-            let changed_routes = routes.iter().filter(|route| route.change != RouteChange::Unchanged);
-            let longest_changed_name = changed_routes.map(|route| route.service.len()).max().unwrap_or(0);
-            service = service.min(longest_changed_name.max(MIN_SHORTENED_NAME_WIDTH) + WIRE_WIDTH);
-        }
-        if service + file > available_width && routes.iter().all(|route| file_label(route) == route.secret) {
-            file = 0;
-        }
-        if service + file > available_width {
-            return None;
-        }
+        let service = max_width(routes, |route| route.service.len()).max("SERVICE".len()) + WIRE_WIDTH;
+        let file = max_width(routes, |route| plain(file_label(route)).width()).max("FILE".len()) + WIRE_WIDTH;
+        // The wires grow with the room, but leave most of it to the names of the workers.
+        let stretch = width.checked_sub(secret + service + file + MIN_WORKERS_WIDTH)? / 5;
+        let [secret, service, file] = [secret, service, file].map(|width| width + stretch);
         Some(Self { secret, service, file, workers: width - secret - service - file })
     }
 
@@ -70,27 +58,49 @@ fn file_label(route: &Route) -> String {
     if route.pinned == 0 { route.target.clone() } else { format!("{}, pinned to v{}", route.target, route.pinned) }
 }
 
+/// While no service is chosen for a secret, returns the routes that choosing the highlighted one would give.
+pub fn preview(model: &Model, page: &OperationPage) -> Vec<Route> {
+    let form = &page.page.form;
+    let (Some(secret), Some(services)) = (granted_secret(model, page), form.focused_list()) else { return Vec::new() };
+    let item = &services.items[services.cursor];
+    if is_config(secret) || services.has_no_match() || !services.chosen_labels().is_empty() {
+        return Vec::new();
+    }
+    let grant = Grant { secret_id: secret.id.clone(), ..Grant::default() };
+    let edit = GrantEdit { service: item.label.clone(), grant, is_added: true, step_subject: String::new() };
+    let mut routes = grants::routes(&[edit], &model.cluster);
+    routes.retain(|route| route.change == RouteChange::Unchanged || !item.is_granted);
+    routes
+}
+
+/// Returns the diagram with as many of the unchanged grants as fit into `height` lines.
+pub fn fit(routes: &[Route], width: usize, height: usize) -> Vec<Text> {
+    let mut diagrams = UNCHANGED_LINES.into_iter().map(|max_unchanged| lines(routes, width, max_unchanged));
+    let changed = &routes[routes.iter().take_while(|route| route.change == RouteChange::Unchanged).count()..];
+    diagrams.find(|lines| lines.len() <= height).unwrap_or_else(|| lines(changed, width, 0))
+}
+
 /// Returns the lines of the diagram of grants, with one route for each grant. Unchanged routes must come first. If any
 /// route is unchanged, all routes must be for the same secret.
 ///
-/// If the diagram does not fit into `width`, the changes are described in words instead. Cutting them is not an option,
+/// If the diagram does not fit into `width`, the names go on lines of their own. Cutting them is not an option,
 /// because the user must be able to read the affected names in full.
-pub fn lines(routes: &[Route], width: usize) -> Vec<Text> {
+fn lines(routes: &[Route], width: usize, max_unchanged: usize) -> Vec<Text> {
     if routes.is_empty() {
         return Vec::new();
     }
     let unchanged_count = routes.iter().filter(|route| route.change == RouteChange::Unchanged).count();
-    let hidden_count = unchanged_count - rows_that_fit(unchanged_count, MAX_UNCHANGED_LINES);
+    let hidden_count = unchanged_count - rows_that_fit(unchanged_count, max_unchanged);
     let visible_routes = &routes[hidden_count..];
     let Some(columns) = Columns::fit(visible_routes, width) else {
-        let by_file = routes[unchanged_count..].chunk_by(|a, b| a.secret == b.secret && file_label(a) == file_label(b));
-        return by_file.flat_map(describe_in_words).collect();
+        let by_secret = visible_routes.chunk_by(|a, b| a.secret == b.secret);
+        return by_secret.flat_map(|routes| tree(routes, hidden_count, width)).collect();
     };
 
     let mut lines = vec![
         heading("SECRET").padded(columns.secret)
             + heading("SERVICE").padded(columns.service)
-            + heading(if columns.file == 0 { "" } else { "FILE" }).padded(columns.file)
+            + heading("FILE").padded(columns.file)
             + heading("WORKERS"),
     ];
     for group in visible_routes.chunk_by(|a, b| a.secret == b.secret) {
@@ -149,40 +159,58 @@ fn secret_column(route: &Route, index: usize, grant_count: usize, columns: &Colu
 
 /// The service, the file and the workers of a grant, and a note if the grant is added or removed.
 fn other_columns(route: &Route, columns: &Columns) -> Text {
-    let (name_tone, note) = match route.change {
-        RouteChange::Unchanged => (Tone::Dim, Text::default()),
-        RouteChange::Removed => (Tone::Plain, bad("  taken away")),
-        RouteChange::Added => (Tone::Strong, accent("  new")),
-    };
-    let service = styled(SafeText::new(&route.service).cut_middle(columns.service - WIRE_WIDTH), name_tone);
-    let has_file_column = columns.file > 0;
-    let file = if has_file_column {
-        with_wire(styled(file_label(route), name_tone), columns.file, route)
-    } else {
-        Text::default()
-    };
+    with_wire(styled(&route.service, name_tone(route)), columns.service, route)
+        + with_wire(styled(file_label(route), name_tone(route)), columns.file, route)
+        + workers(route, columns.workers)
+}
 
+fn name_tone(route: &Route) -> Tone {
+    match route.change {
+        RouteChange::Unchanged => Tone::Dim,
+        RouteChange::Removed => Tone::Plain,
+        RouteChange::Added => Tone::Strong,
+    }
+}
+
+/// The workers of a grant, or their number if the names do not fit, and a note if the grant is added or removed.
+fn workers(route: &Route, width: usize) -> Text {
+    let note = match route.change {
+        RouteChange::Unchanged => Text::default(),
+        RouteChange::Removed => bad("  taken away"),
+        RouteChange::Added => accent("  new"),
+    };
     let hostnames = route.workers.join(", ");
     let workers = if hostnames.is_empty() {
         dim("none yet")
-    } else if hostnames.len() <= columns.workers - note.width() {
+    } else if hostnames.len() + note.width() <= width {
         styled(hostnames, if route.change == RouteChange::Unchanged { Tone::Dim } else { Tone::Plain })
     } else {
         dim(format::count(route.workers.len(), "worker"))
     };
-    with_wire(service, columns.service, route) + file + workers + note
+    workers + note
 }
 
-/// Describes added or removed grants of the same file: the secret, and below it the services that get or lose it.
-fn describe_in_words(routes: &[Route]) -> Vec<Text> {
-    let route = &routes[0];
-    let file_name = file_label(route);
-    let file_note = if file_name == route.secret { String::new() } else { format!(", as {file_name}") };
-    let mut lines = vec![secret_label(route) + dim(file_note)];
+/// Draws a secret, and below it a branch for each of its grants. This is for names that are too long for the columns.
+fn tree(routes: &[Route], hidden_count: usize, width: usize) -> Vec<Text> {
+    let mut lines = vec![secret_label(&routes[0])];
+    if hidden_count > 0 {
+        let more = dim(format!("{} more have it", format::number(hidden_count)));
+        lines.push(styled(format!("  {}", symbol::BRANCH), Tone::Line) + more);
+    }
+    let name_width = max_width(routes, |route| route.service.len()) + WIRE_WIDTH;
     for (index, route) in routes.iter().enumerate() {
-        let direction = if route.change == RouteChange::Added { "to" } else { "from" };
         let branch = if index + 1 == routes.len() { symbol::LAST_BRANCH } else { symbol::BRANCH };
-        lines.push(styled(format!("  {branch}{direction} "), wire_tone(route)) + strong(&route.service));
+        let start = styled(format!("  {branch}"), wire_tone(route));
+        let name = styled(&route.service, name_tone(route));
+        let rest = width.saturating_sub(start.width() + name_width);
+        lines.push(if rest >= MIN_WORKERS_WIDTH {
+            start + with_wire(name, name_width, route) + workers(route, rest)
+        } else {
+            start + name + " ".into() + workers(route, 0)
+        });
+        if route.change != RouteChange::Unchanged && file_label(route) != route.secret {
+            lines.push(dim(format!("       as {}", file_label(route))));
+        }
     }
     lines
 }
