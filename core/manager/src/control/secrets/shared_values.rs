@@ -1,5 +1,7 @@
 //! Finds the other secrets and the settings that have a value which an operator is about to replace or destroy.
 
+use std::collections::BTreeMap;
+
 use wardroom_api::ValueCheck;
 use wardroom_keys::SecretBytes;
 use wardroom_state::Feature;
@@ -7,6 +9,7 @@ use wardroom_state::command::{Command, CredentialChange};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::{ErasedKey, Secret, SharedSetting, SharedValue, is_sensitive};
 use wardroom_state::validate::CONFIG_PREFIX;
+use wardroom_view::copies::abbreviated_list;
 
 use crate::auth::member::Member;
 use crate::control::call::Call;
@@ -64,25 +67,30 @@ pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool
 /// The warnings for a plan. `effect` says what happens if the value is a credential.
 pub(super) fn warnings(call: &Call, id: &SecretId, found: &Elsewhere, effect: &str) -> Vec<String> {
     call.replica.read(|state| {
-        let warnings = found.values.iter().map(|shared @ SharedValue { version, other_secret, .. }| {
+        let effect_on = |version, is_used| {
+            if is_used && state.has_working_credential(id, version) { effect } else { "is not erased there" }
+        };
+        let mut holders: BTreeMap<(u32, &str), Vec<String>> = BTreeMap::new();
+        for shared in &found.values {
             let is_used = equal_values::as_use(state, shared, state.at_ms()).is_some();
-            let effect =
-                if is_used && state.has_working_credential(id, *version) { effect } else { "is not erased there" };
-            let holder = match state.secrets().get(other_secret) {
+            let holder = match state.secrets().get(&shared.other_secret) {
                 Some(other) if other.id == *id => format!("v{}, in another form,", shared.other_version),
                 Some(other) => format!("the secret {}", other.name),
                 None => "a reader of a removed secret".to_owned(),
             };
-            format!("{holder} also has the value or a key of v{version}, which {effect}")
+            holders.entry((shared.version, effect_on(shared.version, is_used))).or_default().push(holder);
+        }
+        for shared in &found.settings {
+            holders
+                .entry((shared.version, effect_on(shared.version, true)))
+                .or_default()
+                .extend(state.describe_setting(shared));
+        }
+        let warnings = holders.into_iter().filter(|(_, names)| !names.is_empty()).map(|((version, effect), names)| {
+            let verb = if names.len() == 1 { "has" } else { "have" };
+            format!("{} also {verb} the value or a key of v{version}, which {effect}", abbreviated_list(&names))
         });
-        let in_settings = found.settings.iter().filter_map(|shared @ SharedSetting { version, .. }| {
-            let effect = if state.has_working_credential(id, *version) { effect } else { "is not erased there" };
-            Some(format!(
-                "{} also has the value or a key of v{version}, which {effect}",
-                state.describe_setting(shared)?
-            ))
-        });
-        warnings.chain(in_settings).collect()
+        warnings.collect()
     })
 }
 
