@@ -4,7 +4,7 @@
 //!
 //! All decisions depend only on the reads that workers have reported, so a new leader makes the same decisions.
 
-use wardroom_api::{PASSES_ON_LABEL, TaskActivity};
+use wardroom_api::PASSES_ON_LABEL;
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::VersionState;
@@ -118,21 +118,6 @@ fn lacks_proof(state: &State, task: &Task, file: &SecretFile) -> bool {
 
 fn may_be_stale(state: &State, task: &Task, file: &SecretFile) -> bool {
     matches!(version_in_use(state, task, file), VersionInUse::Earlier(..) | VersionInUse::Unknown)
-}
-
-/// Whether a program was signalled or reloaded to replace this version, and has not read its successor. It may have
-/// rejected that, and then only this version is known to work.
-pub(crate) fn is_kept_after_signal(state: &State, secret: &SecretId, version: u32) -> bool {
-    state.tasks_with(secret).filter(|task| task.is_live()).any(|task| {
-        let files = task.files.iter().filter(|file| file.secret == *secret);
-        let files = files.flat_map(|file| state.file_and_copies_in_templates(task, file));
-        // That is the result of a reload hook, and of `run` or `render`.
-        let has_reloaded = task.status.activity() == Some(TaskActivity::Reloaded);
-        let mut signalled = files.filter(|file| has_reloaded || matches!(file.on_change, OnChange::Signal(_)));
-        let mut keys = state.file_records_of_task(&task.id).map(|(key, _)| key);
-        signalled.any(|file| matches!(version_in_use(state, task, &file), VersionInUse::Earlier(..)))
-            && keys.any(|key| key.secret == *secret && key.version == version && state.memory_copy(key).is_some())
-    })
 }
 
 /// Whether a running `run` or `render` has passed this version to programs that nobody watches. They may have rejected

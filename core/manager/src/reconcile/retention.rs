@@ -10,7 +10,7 @@ use wardroom_state::model::rotation::{Rotation, RotationPhase};
 use wardroom_state::model::secret::{ExpiringVersion, Secret};
 
 use crate::reconcile::decision::Decision;
-use crate::stale_values::{is_kept_after_signal, is_kept_by_unwatched_programs};
+use crate::stale_values::is_kept_by_unwatched_programs;
 use crate::worklist::Scope;
 
 /// Destroys the old versions of secrets that are due for destruction.
@@ -64,7 +64,7 @@ fn destroy_replaced_versions(state: &State, secret: &Secret) -> Option<Command> 
 }
 
 fn is_needed(state: &State, secret: &SecretId, version: u32) -> bool {
-    state.reason_to_keep(secret, version).is_some() || is_kept_after_signal(state, secret, version)
+    state.reason_to_keep(secret, version).is_some()
 }
 
 /// The secret's rotations that were told to destroy the value that they replace.

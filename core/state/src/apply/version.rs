@@ -21,6 +21,7 @@
 use std::collections::BTreeSet;
 
 use wardroom_records::audit::{Event, Versions};
+use wardroom_records::task::TaskActivity;
 
 use super::audit::{counted, shorten};
 use super::secret::credential;
@@ -30,6 +31,7 @@ use crate::model::credential::{Credential, Kind};
 use crate::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use crate::model::ids::{NodeId, SecretId, VersionId};
 use crate::model::secret::{Secret, ValueExpiry, Version, VersionState};
+use crate::model::service::OnChange;
 use crate::model::task::Task;
 use crate::refusal::Refusal;
 use crate::store::State;
@@ -69,6 +71,9 @@ impl State {
         if let Some(reason) = self.reason_in_use(id, number) {
             return Some(reason);
         }
+        if self.is_kept_after_signal(id, number) {
+            return Some("a program still uses it, and may have rejected the later versions".to_owned());
+        }
         if !self.awaits_withdrawal(id, number) {
             return None;
         }
@@ -76,6 +81,22 @@ impl State {
             return Some("its database account is not disabled yet".to_owned());
         }
         Some("its retire hook has not retired it".to_owned())
+    }
+
+    /// Whether a program was signalled or reloaded to replace this version, and has not read a successor. Only this
+    /// version is then known to work.
+    fn is_kept_after_signal(&self, id: &SecretId, number: u32) -> bool {
+        let keys = self.file_records_of_version(id, number).map(|(key, _)| key);
+        keys.filter(|key| self.memory_copy(key).is_some() && is_last_read_of_live_task(self, key)).any(|key| {
+            let task = &self.tasks()[&key.task];
+            // That is the result of a reload hook, and of `run` or `render`.
+            let has_reloaded = task.status.activity() == Some(TaskActivity::Reloaded);
+            let files = task.files.iter().filter(|file| file.secret == *id);
+            let mut files = files.flat_map(|file| self.file_and_copies_in_templates(task, file));
+            files.any(|file| {
+                file.target == key.target && (has_reloaded || matches!(file.on_change, OnChange::Signal(_)))
+            })
+        })
     }
 
     /// Returns a reason why the version is in use or may come back into use, such as `in use by 2 tasks`. Returns
