@@ -338,7 +338,7 @@ fn a_rotation_without_a_value_runs_the_rotate_hook_and_its_plan_does_not() {
     put_hook(&demo, "make", "echo >&3");
     demo.line("secret update --max-age 90d --rotate-hook make key").ok();
     demo.line("secret rotate key --yes").refused(7, &["contains only whitespace"]);
-    put_hook(&demo, "make", &format!("echo run >>{}/runs; printf made >&3", demo.dir.display()));
+    put_hook(&demo, "make", &format!("echo run >>{}/runs; echo made >&3", demo.dir.display()));
     assert!(demo.line("secret rotate key --plan").err.contains("hook make will run"));
     demo.line("secret rotate key --erase-old --yes").ok();
     assert_eq!(fs::read_to_string(demo.dir.join("runs")).unwrap(), "run\n");
@@ -495,6 +495,8 @@ fn the_old_value_is_erased_only_once_a_signalled_program_has_read_the_new_one() 
     rotation.refused(124, &["until web reads the new value", "read its logs first", "rollback tls --to 1"]);
     assert!(demo.line("status --all").out.contains("web still uses an earlier value of tls"));
     let first_state = || demo.line("secret inspect tls").json()[0]["Versions"][0]["State"].clone();
+    demo.line("secret update --keep 0 tls").ok();
+    demo.line("secret prune --keep 0 --yes tls");
     assert_ne!(first_state(), "destroyed");
     fs::write(demo.dir.join("go"), "").unwrap();
     until("the erasure", || (first_state() == "destroyed").then_some(()));
@@ -722,4 +724,13 @@ fn an_error_message_of_a_hook_replaces_no_key() {
     demo.feed(&["secret", "create", "api", "-"], b"sk_A9fK2mQ7xLp4Rt8Wz").ok();
     demo.line("secret update --max-age 1s --rotate-hook make api").ok();
     until("the refusal", || demo.line("status --all").out.contains("looks like an error message").then_some(()));
+}
+
+#[test]
+fn a_value_without_its_password_is_not_rolled_out_unattended() {
+    let demo = demo();
+    put_hook(&demo, "make", r#"echo '{"user":"app"}' >&3"#);
+    demo.feed(&["secret", "create", "login", "-"], br#"{"user":"app","password":"A9fK2mQ7xLp4Rt8Wz"}"#).ok();
+    demo.line("secret update --max-age 1s --rotate-hook make login").ok();
+    until("the refusal", || demo.line("status --all").out.contains("has no password").then_some(()));
 }

@@ -187,7 +187,7 @@ fn replaced(secret: &Secret) -> ReplacedSecret<'_> {
 }
 
 /// Like [`replacement_refusal`], for a rotation whose warnings nobody reads: a working certificate is replaced only by
-/// one that works too, and a key not by a message.
+/// one that works too, JSON only by JSON, and a key not by a message or by nothing.
 pub(crate) fn unattended_refusal(
     context: &Context,
     secret: &Secret,
@@ -205,6 +205,13 @@ pub(crate) fn unattended_refusal(
     if has_private_key(current) && !has_private_key(new) {
         problem = Some("has no private key, but the current value has one".to_owned());
     }
+    if !named_passwords(current.expose()).is_empty()
+        && named_passwords(new.expose()).is_empty()
+        && loses_key(current, new)
+    {
+        problem = Some("has no password, but the current value has one".to_owned());
+    }
+    problem = json_problem(current, new).or(problem);
     if loses_key(current, new) && is_only_words(new) {
         problem = Some("looks like an error message, and would replace a real key".to_owned());
     }
@@ -237,6 +244,15 @@ fn is_cut_off(value: &SecretBytes) -> bool {
     let is_open_object = text.expose().starts_with(b"{")
         && serde_json::from_slice::<serde_json::Value>(text.expose()).is_err_and(|error| error.is_eof());
     is_open_object || count("-----BEGIN ") > count("-----END ")
+}
+
+/// Whether `current` is one bare line of text, and `new` is one only after `--trim`. JSON's parsers do not mind that.
+pub(crate) fn adds_line_ending(current: &SecretBytes, new: &SecretBytes) -> bool {
+    let is_bare_line = |value: &SecretBytes| {
+        !value.expose().starts_with(b"{") && value.expose().iter().all(|byte| (b' '..=b'~').contains(byte))
+    };
+    let trimmed = trim_value(new);
+    is_bare_line(current) && is_bare_line(&trimmed) && !trimmed.is_empty() && trimmed.len() != new.len()
 }
 
 /// If `current` is a JSON object, says why its programs may be unable to use `new`.

@@ -5,9 +5,9 @@ use wardroom_state::model::secret::{Schedule, Secret};
 
 use crate::context::Context;
 use crate::hooks::OldValue;
-use crate::secret_values::is_blank;
+use crate::secret_values::{adds_line_ending, is_blank};
 use crate::sources::{equal_values, requests};
-use crate::value_keys::ValueKeys;
+use crate::value_keys::{ValueKeys, trim_value};
 use crate::wire::error::Failure;
 
 /// Returns the value that the hook has created. The caller must store it, or [`discard`] it.
@@ -17,7 +17,15 @@ pub(crate) async fn run(context: &Context, secret: &Secret) -> Result<SecretByte
     };
     requests::check_is_not_suspended(context, schedule, &format!("hook {name}"))?;
     match context.hooks.generate_with_hook(name, &secret.name).await {
-        Ok(value) => Ok(value),
+        Ok(value) => {
+            // Programs work with the current value, but may take the line ending of an `echo` for a part of the key.
+            let current = requests::current_value(context, &secret.id).ok().flatten();
+            Ok(if current.is_some_and(|current| adds_line_ending(&current, &value)) {
+                trim_value(&value)
+            } else {
+                value
+            })
+        }
         Err(failure) => {
             let cleanup = discard(context, secret, &failure.output).await;
             Err(Failure::precondition(format!("hook {name}: {}{cleanup}", failure.cause)))

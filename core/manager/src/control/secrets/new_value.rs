@@ -112,12 +112,7 @@ pub(super) fn plan_checks(
         let problem = "may not work as a key and certificate, so the old one must stay for now; omit --erase-old";
         checks.push(new_check(CheckLevel::Blocked, ValueCheck::Problem(problem).to_string()));
     }
-    let trimmed = trim_value(new_value);
-    if is_bare_line(&current)
-        && is_bare_line(&trimmed)
-        && trimmed.len() != new_value.len()
-        && !current.equals(trimmed.expose())
-    {
+    if secret_values::adds_line_ending(&current, new_value) && !current.equals(trim_value(new_value).expose()) {
         let problem = "has a line ending, a byte order mark or an encoding that the current one lacks, and a program \
                        may take that for a part of it; add --trim";
         // Another system checks a supplied value, and then only the old one would work.
@@ -185,11 +180,6 @@ fn mismatched_partner(context: &Context, id: &SecretId, current: &SecretBytes, n
 /// Whether the value is an encrypted key by itself. Beside a certificate, that is one of the certificate's problems.
 fn has_passphrase(value: &SecretBytes) -> bool {
     value.expose().starts_with(b"-----BEGIN ENCRYPTED ") && ForeignCertificate::from_value(value.expose()).is_none()
-}
-
-/// Whether the value is one line of plain text without a line ending. A parser of JSON would not mind one.
-fn is_bare_line(value: &SecretBytes) -> bool {
-    value.expose().iter().all(|byte| byte.is_ascii() && !byte.is_ascii_control()) && !value.expose().starts_with(b"{")
 }
 
 fn has_structure(value: &SecretBytes) -> bool {
