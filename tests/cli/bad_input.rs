@@ -178,7 +178,8 @@ fn only_an_operator_restarts_a_program_without_its_revoked_file() {
     demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
     assert!(demo.line("secret revoke pw --plan").ok().contains(RISK));
     demo.line("secret revoke pw --yes").refused(0, &[RISK]);
-    assert!(demo.line("secret exposure pw").out.contains(RISK));
+    let exposure = demo.line("secret exposure pw").out;
+    assert!(exposure.contains(RISK) && exposure.contains("--secret-add source=NEW_SECRET,target=pw db"), "{exposure}");
     let logs = demo.line("service logs --raw db").ok();
     assert!(Command::new("sh").args(["-c", &logs.replace("pid", "kill")]).status().unwrap().success());
     until("the new task waits", || demo.line("status").out.contains("its file pw was revoked").then_some(()));

@@ -86,6 +86,12 @@ pub fn has_lost_grant(view: &ClusterView, file: &wardroom_api::v1::FileRecord) -
     service.is_some_and(|service| service.revoked_grants.iter().any(|grant| grant.target == file.target))
 }
 
+/// The command that restarts a service with a successor of its revoked file.
+pub(crate) fn replacement_command(service: &str, target: &str) -> String {
+    let grant = crate::advice::quoted(&format!("source=NEW_SECRET,target={target}")).to_string();
+    format!("wardroom service update --force --secret-add {grant} {service}")
+}
+
 /// The name of a service that would lose its file if this version were revoked.
 pub(crate) fn service_that_pins<'a>(view: &'a ClusterView, secret_id: &str, version: u32) -> Option<&'a str> {
     let mut specs = view.services.values().flat_map(|service| &service.spec);

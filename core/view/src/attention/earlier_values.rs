@@ -9,7 +9,7 @@ use wardroom_api::{ClusterView, WITHOUT_FILE, service_of};
 use super::{About, Check, Findings, Severity};
 use crate::copies::reads;
 use crate::exposure::remains::describe_readers;
-use crate::{format, rotations, secrets};
+use crate::{format, grants, rotations, secrets};
 
 /// After a rotation, we wait at least this long before reporting a program that has not read the new value, because
 /// many programs poll their files.
@@ -73,6 +73,14 @@ pub(super) fn add_findings(
                 "; if it has rejected the new value, roll the secret back, and otherwise restart its tasks",
                 format!("wardroom service logs {name}"),
             ),
+            _ if cause == Cause::GrantRemoved
+                && let Some(grant) = service.revoked_grants.first() =>
+            {
+                (
+                    "; give it a new secret, or omit --secret-add if it does not need the file",
+                    grants::replacement_command(name, &grant.target),
+                )
+            }
             _ if cause == Cause::GrantRemoved => (fix_without_grant.as_str(), reads::reread_command(spec, secret)),
             _ => ("; restart its tasks", reads::reread_command(spec, secret)),
         };

@@ -36,9 +36,8 @@ pub fn after_revocation(
             1 => "has",
             _ => "have",
         };
-        let has_host_programs = files.iter().any(|file| !can_restart_readers(view, file));
         let has_other_value = secret.current != 0 && !version.includes(secret.current);
-        let action = if has_host_programs { action_for_host_programs(has_other_value) } else { "restart" };
+        let action = action_for_host_programs(has_other_value);
         remainders.push(Remainder {
             what: format!("{} {verb} read it", format::count(task_ids.len(), "running program")),
             advice: format!("{action} {} afterwards", list_or_count(services, "service")),

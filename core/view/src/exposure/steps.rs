@@ -300,12 +300,13 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
         step.detail = format!("{}; give the secret a new value, or stop that", step.detail);
         (step.command, step.is_rotation) = (format!("wardroom secret rotate {}", secret.name), true);
     } else if let Some(service) = services.first() {
-        if files.iter().any(|file| grants::has_lost_grant(view, file)) {
+        step.command = format!("wardroom service update --force {service}");
+        if let Some(file) = files.iter().find(|file| grants::has_lost_grant(view, file)) {
             step.detail = format!("{}; grant a new secret first, because {}", step.detail, wardroom_api::WITHOUT_FILE);
+            step.command = grants::replacement_command(wardroom_api::service_of(&file.task_name), &file.target);
         } else if files.iter().any(|file| copies::reads::has_ignored_signal(view, file)) {
             step.detail = format!("{}; {}", step.detail, copies::reads::CHECK_BEFORE_RESTART);
         }
-        step.command = format!("wardroom service update --force {service}");
         step.services_to_restart = services.into_iter().collect();
     } else if files.iter().any(|file| has_named_reader(view, file)) {
         // The worker confirms such a restart by itself.
