@@ -10,7 +10,6 @@ use wardroom_api::v1::{self, OnChange};
 use wardroom_engine::settings::signal_name;
 use wardroom_report::Report;
 
-use crate::compose::file_mode::is_plausible;
 use crate::{csv_option, did_you_mean};
 
 /// The maximum number of secrets and configs of one service. The managers enforce the same limit.
@@ -186,6 +185,24 @@ fn parse_owner_id(key: &str, value: &str) -> Result<u32, Report> {
     value
         .parse()
         .map_err(|_| syntax_error(format!("invalid {key} '{value}': expected a number (names are not resolved)")))
+}
+
+/// Whether someone would choose this mode on purpose: the owner can read, and neither the group nor others have more
+/// permissions than the owner or can write without reading.
+pub(crate) fn is_plausible(mode: u32) -> bool {
+    const READ: u32 = 4;
+    const WRITE: u32 = 2;
+    let owner = (mode >> 6) & 7;
+    let group = (mode >> 3) & 7;
+    let others = mode & 7;
+    for permissions in [group, others] {
+        let exceeds_owner = permissions & !owner != 0;
+        let is_write_only = permissions & (READ | WRITE) == WRITE;
+        if exceeds_owner || is_write_only {
+            return false;
+        }
+    }
+    owner & READ != 0
 }
 
 /// Parses the permissions of a file. A number without a prefix is octal, so `0400`, `0o400` and `400` are equal.

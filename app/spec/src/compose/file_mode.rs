@@ -6,6 +6,7 @@
 use super::fields::{Located, read_located_text};
 use super::problem::Problems;
 use super::yaml_tree::Node;
+use crate::grant::is_plausible;
 
 /// The largest valid mode of a secret's file.
 pub const FILE_MAX: u32 = 0o777;
@@ -55,24 +56,6 @@ pub fn read_as_octal(node: &Node, subject: &str, max_mode: u32, problems: &mut P
 fn parse_mode(text: &str, radix: u32, max_mode: u32) -> Option<u32> {
     let mode = u32::from_str_radix(text, radix).ok()?;
     (mode <= max_mode).then_some(mode)
-}
-
-/// Whether someone would choose this mode on purpose: the owner can read, and neither the group nor others have more
-/// permissions than the owner or can write without reading.
-pub fn is_plausible(mode: u32) -> bool {
-    const READ: u32 = 4;
-    const WRITE: u32 = 2;
-    let owner = (mode >> 6) & 7;
-    let group = (mode >> 3) & 7;
-    let others = mode & 7;
-    for permissions in [group, others] {
-        let exceeds_owner = permissions & !owner != 0;
-        let is_write_only = permissions & (READ | WRITE) == WRITE;
-        if exceeds_owner || is_write_only {
-            return false;
-        }
-    }
-    owner & READ != 0
 }
 
 #[cfg(test)]

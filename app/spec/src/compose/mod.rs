@@ -12,7 +12,7 @@ mod absolute_paths;
 pub mod dotenv;
 mod env_mistakes;
 mod fields;
-pub(crate) mod file_mode;
+mod file_mode;
 mod from_spec;
 mod insertion_budget;
 mod interpolate;
