@@ -51,7 +51,7 @@ fn a_secret_is_created_granted_rotated_and_revoked_by_keys() {
     terminal.keys("4\t");
     terminal.shows("[ ] pin");
     terminal.keys(" ");
-    terminal.shows("--secret pin");
+    terminal.shows("[x] pin");
     terminal.press_until("y", "shop: every task is running and has its files");
     let paths = until("four tasks run", || Some(demo.files("shop", "pin")).filter(|files| files.len() == 4));
     for path in &paths {

@@ -74,7 +74,8 @@ pub(super) fn service(inputs: &VerdictInputs<'_>, id: &str, earlier_update: Opti
     let mut verdict = Verdict::done(format!("{name}: {text}"));
     if !hostnames.is_empty() {
         let hostnames = copies::abbreviated_list(&Vec::from_iter(hostnames));
-        verdict.note(NoteLevel::Warning, format!("the change may not have reached the tasks on {hostnames} (down)"));
+        verdict
+            .note(NoteLevel::Warning, format!("the change did not wait for the tasks on {hostnames}, which was down"));
     }
     // Scripts that were written for Docker look for this line.
     verdict.note(NoteLevel::Info, format!("verify: Service {id} {verification}"));

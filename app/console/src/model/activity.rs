@@ -204,7 +204,9 @@ impl Activity {
         let no_restarts = zero_counts_since(self.since_ms, now_ms);
         let no_reads = if Capabilities::of(view).tracks_reads {
             // Reads are known only from audit records, so nothing is known about the time before the oldest record.
-            let oldest_record_ms = view.audit.values().next().map(|record| record.at_ms);
+            // Its own minute may have had more.
+            let oldest = view.audit.values().next();
+            let oldest_record_ms = oldest.map(|record| record.at_ms + if record.sequence > 1 { MINUTE_MS } else { 0 });
             zero_counts_since(oldest_record_ms.unwrap_or(now_ms), now_ms)
         } else {
             // Docker does not report who reads a secret.

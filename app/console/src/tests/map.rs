@@ -128,7 +128,7 @@ fn only_the_workers_with_the_selected_secret_are_lit() {
     };
     let lit: String = buffer.content().chunks(120).filter(is_lit).map(lit).collect();
     assert_eq!((lit.matches("session_seed").count(), lit.contains("db_password")), (3, false), "{lit}");
-    play.shows("unreachable for 3d");
+    play.shows("down for 3d");
 }
 
 #[test]

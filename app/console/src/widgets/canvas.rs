@@ -59,9 +59,9 @@ impl<'a, G> Canvas<'a, G> {
         G: Default,
     {
         let mut behind = Buffer::empty(self.area());
-        draw(&mut Canvas { is_faded: true, capabilities: self.capabilities, ..Canvas::new(&mut behind, self.theme) });
+        draw(&mut Canvas { capabilities: self.capabilities, ..Canvas::new(&mut behind, self.theme) });
         for position in area.intersection(self.area()).positions().filter(|position| !front.contains(*position)) {
-            self.buffer[position] = std::mem::take(&mut behind[position]);
+            self.buffer[position].set_symbol(behind[position].symbol()).set_style(self.theme.style(Tone::Line));
         }
     }
 

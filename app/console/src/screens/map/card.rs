@@ -313,7 +313,8 @@ fn summary(context: &DrawContext<'_>, node: &Node, width: u16) -> Text {
     if context.is_unreachable(node) {
         let mut wordings = Vec::new();
         if node.state() != NodeState::Ready && node.state_since_ms > 0 {
-            wordings.push(format!("unreachable for {}", time::age(model.now_ms, node.state_since_ms)));
+            let state = if node.state() == NodeState::Down { "down" } else { "unreachable" };
+            wordings.push(format!("{state} for {}", time::age(model.now_ms, node.state_since_ms)));
         }
         wordings.push("unreachable".to_owned());
         return first_that_fits(wordings.into_iter().map(bad), width.into()).unwrap_or_default();

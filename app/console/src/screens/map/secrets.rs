@@ -179,7 +179,12 @@ fn version_line(model: &Model, distribution: &Distribution<'_>, version: &Versio
     let text =
         plain(format!("v{} ", version.number)).padded(number_width) + version_state(model, distribution, version);
     let age = time::age(model.now_ms, version.created_at_ms);
-    if text.width() + age.len() < width { text.padded(width - age.len()) + dim(age) } else { text }
+    // After `erased`, the age would read as the time since then.
+    if version.has_value() && text.width() + age.len() < width {
+        text.padded(width - age.len()) + dim(age)
+    } else {
+        text
+    }
 }
 
 /// Says where a version of the selected secret is now: in tasks, in files that must be erased, or in a Docker Swarm. If

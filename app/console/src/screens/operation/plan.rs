@@ -254,7 +254,7 @@ fn revocation_parts(plan: &Plan, overview: &Overview, steps: Vec<&PlanLine>, wid
     let takes_from_services = steps.iter().any(|step| step.verb == Verb::TakesFrom);
     let mut parts = vec![step_lines(steps, "STOPS", width), what_will_remain_part(plan, &warnings, width)];
     if takes_from_services {
-        let advice = dim("To replace the value without an outage, rotate it instead: ");
+        let advice = dim("To give the services a new value instead, rotate it: ");
         parts.push(vec![advice + key("esc") + dim(", then ") + key("r")]);
     }
     parts

@@ -254,8 +254,9 @@ impl WorkersWithValue {
             return;
         }
         let names = self.unreachable.join(", ");
-        let text =
-            format!("some workers that hold the value are unreachable, and erase it only when they reconnect: {names}");
+        let text = format!(
+            "some workers that may hold the value are unreachable, and erase it only when they reconnect: {names}"
+        );
         plan.add_check(v1::CheckLevel::Warn, text);
     }
 }
