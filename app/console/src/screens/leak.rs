@@ -207,7 +207,11 @@ fn explain_step_state(model: &Model, exposure: &Exposure, step: &Step, width: us
 /// Shows what `f` does, and names the other open steps that it can do.
 fn open_commands(model: &Model) -> Vec<Text> {
     let Some(next) = step_to_fix(model) else { return Vec::new() };
-    let mut lines = vec![Text::default(), fix_line(&next)];
+    let mut lines = vec![Text::default()];
+    if selected_step(model).is_some_and(|selected| selected.title != next.title) {
+        lines.push(dim("Next step that you can do: ") + plain(&next.title));
+    }
+    lines.push(fix_line(&next));
     let others = step_rows(model).into_iter().filter(|row| row.command().is_some() && row.title != next.title);
     let titles: Vec<String> = others.filter(|row| !row.is_done()).map(|row| row.title).collect();
     if !titles.is_empty() {

@@ -203,6 +203,16 @@ fn a_rotation_is_planned_again_when_a_task_first_reads_its_file() {
 }
 
 #[test]
+fn a_lost_worker_outdates_an_open_plan_and_is_counted_in_the_grants() {
+    let mut play = showing((120, 40), cluster());
+    let first_job = play.select("session_seed").keys("r").last_job().0;
+    let worker = play.model.cluster.nodes["id-wrk-1"].clone();
+    put(&mut play, Node { state: NodeState::Down.into(), ..worker });
+    assert_ne!(play.last_job().0, first_job);
+    play.keys("<esc>5]").select("session_seed").shows(" unknown");
+}
+
+#[test]
 fn a_file_that_was_only_sent_is_not_counted_as_in_memory() {
     let mut play = showing((200, 60), cluster());
     let file = file_record(&play, "api.2", "session_seed");

@@ -174,7 +174,7 @@ fn empty_matrix_message(model: &Model, services: &List, secrets: &List) -> &'sta
     if model.problems_only {
         "no secret has a problem; press ! to show all"
     } else if !services.filter.is_empty() {
-        "these services have no secrets; esc clears the filter"
+        "these services have no grants; esc clears the filter"
     } else if !secrets.filter.is_empty() {
         "no service or secret matches the filter; esc clears it"
     } else {

@@ -61,6 +61,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     let has_root = area.width >= WIDE;
     let title = format!("Who can read {}", secret.name);
     let version = if has_root { Text::default() } else { current_version(secret) + "   ".into() };
+    // The tasks of a lost worker are no longer listed once they are replaced.
+    let unknown = match model.states.files_of_secret(&secret.id).unknown {
+        0 => Text::default(),
+        count => warning(format!("{} {} unknown   ", symbol::UNKNOWN, format::count(count, "file"))),
+    };
+    let version = version + unknown;
     let notes = [&people[..], &[]].map(|people| version.clone() + reader_counts(&readers, people));
     let note = first_that_fits(notes, wrap_width(area).saturating_sub(title.len() + CONNECTOR_WIDTH));
     let inner = canvas.section(area, title, note.unwrap_or(version));
@@ -259,7 +265,7 @@ fn compact_branches(
             rows.push(stack_row(model, secret, group));
             let listed = group.iter().skip(scroll_offset(selected, count)).take(count);
             rows.extend(listed.map(|readers| compact_row(model, secret, readers, stack_of(readers))));
-            hidden_count -= count;
+            hidden_count -= group.len();
         }
         branches.push(Branch { rows, is_selected: selected.is_some(), is_dashed: false });
     }

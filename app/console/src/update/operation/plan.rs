@@ -3,7 +3,7 @@
 use wardroom_api::v1::{Confidential, Reading, UpdateState};
 use wardroom_commands::output::{Stage, Transcript};
 use wardroom_commands::secret_value::{self, Addition};
-use wardroom_view::rotations;
+use wardroom_view::{members, rotations};
 use zeroize::Zeroizing;
 
 use super::{known_values, paths, show_warning};
@@ -167,15 +167,21 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
     true
 }
 
-/// Counts what the plan of a rotation depends on: unfinished updates and rotations, and files that nobody has read. The
-/// plan is outdated once there are fewer.
+/// Counts what the open plan depends on: reachable nodes, and for a rotation also unfinished updates and rotations, and
+/// files that nobody has read. The plan is outdated once there are fewer.
 pub fn awaited_changes(model: &Model) -> usize {
     let view = &model.cluster;
     let state = model.operation.as_ref().filter(|state| state.running_job.is_none());
-    let Some(rotated) = state.and_then(|state| state.plan.as_ref()?.plan.rotated.as_ref()) else { return 0 };
-    let [secret_id] = rotated.secret_ids.as_slice() else { return 0 };
+    let Some(plan) = state.and_then(|state| state.plan.as_ref()) else { return 0 };
+    let reachable =
+        view.nodes.values().filter(|node| !node.runner && !members::is_node_unreachable(view, node)).count();
+    let rotated = plan.plan.rotated.as_ref().map_or_default(|rotated| rotated.secret_ids.as_slice());
+    let [secret_id] = rotated else { return reachable };
     let updates = view.services_granted(secret_id).filter_map(|service| service.update_status.as_ref());
-    updates.filter(|update| matches!(update.state(), UpdateState::Updating | UpdateState::RollbackStarted)).count()
+    reachable
+        + updates
+            .filter(|update| matches!(update.state(), UpdateState::Updating | UpdateState::RollbackStarted))
+            .count()
         + usize::from(view.rotation_of_secret(secret_id).is_some_and(rotations::is_running))
         + view.file_records_of_secret(secret_id).filter(|file| file.reading() == Reading::Watched).count()
 }

@@ -225,6 +225,11 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     let previous_selection = list.selected.clone();
     filtering::set_rows(model, id, list, max_rows);
     list.folds.clear();
+    // A filter finds services, so that its count is one of services.
+    if !list.filter.is_empty() {
+        let services = list.keys.iter().filter(|key| model.cluster.services.contains_key(*key));
+        list.set_keys(Vec::from_iter(services.cloned()), model.cluster.services.len());
+    }
     if model.cluster.services.len() < SERVICES_TO_FOLD_MIN || !is_tree(model, list) {
         return;
     }
