@@ -154,7 +154,7 @@ pub(crate) fn replacement_refusal(
     // A program that cannot parse the value may go on with the old one, which is about to be gone.
     if (has_retire_hook || old_value == OldValue::Erased)
         && !is_rollback
-        && let Some(problem) = json_problem(current, new)
+        && let Some(problem) = damaged_json(current, new)
     {
         return replaced(secret).refusal(&problem);
     }
@@ -187,7 +187,7 @@ fn replaced(secret: &Secret) -> ReplacedSecret<'_> {
 }
 
 /// Like [`replacement_refusal`], for a rotation whose warnings nobody reads: a working certificate is replaced only by
-/// one that works too, JSON only by JSON, and a key not by a message or by nothing.
+/// one that works too, JSON not by damaged JSON, and a key not by a message or by nothing.
 pub(crate) fn unattended_refusal(
     context: &Context,
     secret: &Secret,
@@ -211,7 +211,7 @@ pub(crate) fn unattended_refusal(
     {
         problem = Some("has no password, but the current value has one".to_owned());
     }
-    problem = json_problem(current, new).or(problem);
+    problem = damaged_json(current, new).or(problem);
     if loses_key(current, new) && is_only_words(new) {
         problem = Some("looks like an error message, and would replace a real key".to_owned());
     }
@@ -262,6 +262,11 @@ pub(crate) fn json_problem(current: &SecretBytes, new: &SecretBytes) -> Option<S
     let error = fields(new).err()?;
     // The parser's own message can quote the value.
     Some(format!("is not a JSON object like the current one (line {}, column {})", error.line(), error.column()))
+}
+
+/// Like [`json_problem`], but only if `new` was meant to be JSON. A change of the format may be intended.
+fn damaged_json(current: &SecretBytes, new: &SecretBytes) -> Option<String> {
+    json_problem(current, new).filter(|_| trim_value(new).expose().starts_with(b"{"))
 }
 
 /// Whether `new` lacks a key that `current` has, as after a script that has failed halfway.

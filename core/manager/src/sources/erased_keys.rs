@@ -16,6 +16,8 @@ use crate::value_keys::{ValueKeys, trim_value};
 
 /// How many keys of one value are remembered.
 const KEYS_MAX: usize = 50;
+/// How many leaks one value reopens, so that its log entry stays small.
+const LEAKS_MAX: usize = 50;
 
 fn fingerprint(context: &Context, key: &[u8]) -> [u8; 32] {
     context.keyring.master_key().fingerprint(&context.config.cluster_id, "erased keys", &SecretBytes::new(key.to_vec()))
@@ -55,7 +57,7 @@ pub(crate) fn found_in(context: &Context, name: &str, value: &SecretBytes) -> BT
 
 /// The commands that reopen the leaks of the erased keys in a new value of the secret `name`.
 pub(crate) fn note_return(context: &Context, name: &str, number: u32, new: &NewValue<'_>) -> Vec<Command> {
-    let notes = found_in(context, name, new.bytes).into_iter().map(|(secret, version)| {
+    let notes = found_in(context, name, new.bytes).into_iter().take(LEAKS_MAX).map(|(secret, version)| {
         let values = vec![SharedValue { version, other_secret: new.secret.clone(), other_version: number }];
         Command::Credential(CredentialChange::NoteShared { secret, values })
     });

@@ -15,6 +15,9 @@ use crate::auth::member::Member;
 use crate::control::call::Call;
 use crate::sources::{equal_values, erased_keys, identities};
 
+/// How many keys one log entry has. Those of the newest versions come first.
+const KEYS_MAX: usize = 2_000;
+
 /// Where else the values of a secret are.
 pub(super) struct Elsewhere {
     values: Vec<SharedValue>,
@@ -60,7 +63,7 @@ pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool
                 .retain(|shared| state.services().get(&shared.service).is_some_and(|own| member.owns(&own.spec.name)));
         }
     });
-    let keys = selected().flat_map(|version| erased_keys::of_version(call, id, version)).collect();
+    let keys = selected().rev().flat_map(|version| erased_keys::of_version(call, id, version)).take(KEYS_MAX).collect();
     Elsewhere { values, settings, keys }
 }
 
