@@ -2,6 +2,7 @@
 
 mod cloud_stores;
 mod databases;
+mod key_formats;
 mod retire_hook;
 mod sync;
 mod withdrawals;
