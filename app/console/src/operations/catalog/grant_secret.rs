@@ -188,7 +188,8 @@ fn build_page(selected: &Selected<'_>, preselection: Preselection) -> Result<Pag
     Ok(page.with_own_wording(title, "grant it"))
 }
 
-/// Lists the services by stack, or only by name if `is_flat`, and notes which of them have `secret`.
+/// Lists the services by stack, or only by name if `is_flat`, and notes which of them have `secret`. Those come last
+/// in their stack.
 fn service_items(view: &ClusterView, secret: &str, is_flat: bool) -> Vec<Item> {
     let tasks = grants::ActiveTasks::collect(view, |_| true);
     let items = view.services.values().map(|service| {
@@ -202,7 +203,9 @@ fn service_items(view: &ClusterView, secret: &str, is_flat: bool) -> Vec<Item> {
         }
     });
     let mut items: Vec<Item> = items.collect();
-    items.sort_by_cached_key(|item| (item.stack.clone(), Natural(item.label.clone())));
+    items.sort_by_cached_key(|item| {
+        (item.stack.clone(), item.is_granted && item.stack.is_some(), Natural(item.label.clone()))
+    });
     items
 }
 

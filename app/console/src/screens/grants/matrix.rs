@@ -30,6 +30,8 @@ struct Row<'a> {
     /// The state of each cell that is not empty, by column index. A cell is empty unless the secret is granted or the
     /// user has marked it to be. An expanded group has no cells, because its secrets have their own rows.
     cells: BTreeMap<usize, CellState>,
+    /// The services that have a grant, by column index.
+    services: BTreeMap<usize, BTreeSet<&'a String>>,
     /// How many services that are scrolled out of view sideways have a grant, or one marked to be added, in this row.
     hidden_service_count: usize,
 }
@@ -146,7 +148,12 @@ impl<'a> Matrix<'a> {
             if is_selected && self.columns.is_selected(index) {
                 draw_selected_cell(canvas, (column.x, y), symbol, Tone::Accent);
             } else {
-                canvas.text((column.x, y), 1, symbol);
+                // A folded stack says how many of its services have the grant, if that fits before the next column.
+                let end = self.columns.visible.get(index + 1).map_or(self.area.right(), |next| next.x - 1);
+                let count = row.services.get(&index).filter(|_| column.services.len() > 1);
+                let count = count.map_or_default(|services| dim(format!(" {}", services.len())));
+                let text = if count.width() < usize::from(end - column.x) { symbol + count } else { symbol };
+                canvas.text((column.x, y), to_u16(text.width()), text);
             }
         }
         if row.hidden_service_count > 0 {
@@ -213,7 +220,7 @@ fn name_column_width(area: Rect, model: &Model, secrets: &List) -> u16 {
 /// Builds the matrix rows for these row keys. It visits only the services that have a grant, or a change marked by the
 /// user, so the cost does not grow with the number of empty cells.
 fn build_rows<'a>(
-    model: &Model,
+    model: &'a Model,
     secrets: &List,
     services: &List,
     columns: &Columns<'_>,
@@ -229,6 +236,7 @@ fn build_rows<'a>(
     let mut rows = Vec::new();
     for key in keys {
         let mut cells: BTreeMap<usize, CellState> = BTreeMap::new();
+        let mut services: BTreeMap<usize, BTreeSet<&String>> = BTreeMap::new();
         let mut hidden_services = BTreeSet::new();
         // The heading of an open group has no cells, because its secrets have rows of their own.
         let row_secrets = if secrets.open_folds.contains(key) { Vec::new() } else { secrets_of_row(model, key) };
@@ -245,9 +253,10 @@ fn build_rows<'a>(
                 // the most notable state.
                 let cell = cells.entry(column).or_insert(state);
                 *cell = state.max(*cell);
+                services.entry(column).or_default().insert(service_id);
             }
         }
-        rows.push(Row { key, cells, hidden_service_count: hidden_services.len() });
+        rows.push(Row { key, cells, services, hidden_service_count: hidden_services.len() });
     }
     rows
 }
