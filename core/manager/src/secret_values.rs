@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use serde::de::IgnoredAny;
+use serde_json::value::RawValue;
 use wardroom_api::ValueCheck;
 use wardroom_api::scan::named_passwords;
 use wardroom_ca::{CertificateProblem, ForeignCertificate};
@@ -257,9 +257,9 @@ pub(crate) fn adds_line_ending(current: &SecretBytes, new: &SecretBytes) -> bool
 
 /// If `current` is a JSON object, says why its programs may be unable to use `new`.
 pub(crate) fn json_problem(current: &SecretBytes, new: &SecretBytes) -> Option<String> {
-    let fields = |value: &SecretBytes| serde_json::from_slice::<BTreeMap<String, IgnoredAny>>(value.expose());
-    fields(current).ok()?;
-    let error = fields(new).err()?;
+    let parse = |value: &SecretBytes| serde_json::from_slice::<BTreeMap<String, &RawValue>>(value.expose()).map(drop);
+    parse(current).ok()?;
+    let error = parse(new).err()?;
     // The parser's own message can quote the value.
     Some(format!("is not a JSON object like the current one (line {}, column {})", error.line(), error.column()))
 }
