@@ -306,7 +306,9 @@ fn failure_policy_text(rotation: &Rotation) -> String {
 /// Says how long a successful rotation took, and what has become of the old version.
 fn success_text(model: &Model, rotation: &Rotation) -> String {
     let duration_ms = rotation.finished_at_ms.saturating_sub(rotation.started_at_ms).max(MIN_DURATION_MS);
-    let finished = format!("The rotation to v{} finished within {}.", rotation.to, time::elapsed(duration_ms));
+    let has_unreachable = model.states.files_of_secret(&rotation.secret_id).unknown > 0;
+    let place = if has_unreachable { " on the reachable workers" } else { "" };
+    let finished = format!("The rotation to v{} finished{place} within {}.", rotation.to, time::elapsed(duration_ms));
     let old_version = rotation.from;
     let is_first_value = old_version == 0;
     let view = &model.cluster;

@@ -139,10 +139,14 @@ fn replica_status(view: &ClusterView, service: &v1::Service, tasks: &[&v1::Task]
     // The task of a removed node is never told to stop.
     let is_desired = |task: &&&v1::Task| task.desired() == TaskState::Running && task.state() != TaskState::Orphaned;
     let desired_tasks = tasks.iter().filter(is_desired);
+    let running_tasks =
+        desired_tasks.clone().filter(|task| wardroom_view::members::is_task_running(view, task)).count();
+    let has_silent_task =
+        desired_tasks.clone().filter(|task| task.state() == TaskState::Running).count() > running_tasks;
     ReplicaStatus {
-        running_tasks: desired_tasks.clone().filter(|task| wardroom_view::members::is_task_running(view, task)).count(),
+        running_tasks,
         desired_tasks: desired_tasks.count(),
-        state: status.label(),
+        state: if has_silent_task && matches!(status, ServiceStatus::Settled) { "unknown" } else { status.label() },
         is_done: matches!(status, ServiceStatus::Done),
         reason: status.failure().map(|failure| failure.reason.clone()),
     }

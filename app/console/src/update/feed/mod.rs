@@ -104,7 +104,7 @@ fn mark_live(model: &mut Model) {
     match std::mem::replace(&mut model.link, Link::Live) {
         Link::Live => {}
         Link::Connecting(_) => model.request_frame(Dirty::Now),
-        Link::Stale { .. } => model.show_message(Level::Good, "reconnected"),
+        Link::Stale { .. } => model.show_message(Level::Info, "reconnected"),
     }
 }
 
