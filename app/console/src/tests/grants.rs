@@ -126,7 +126,7 @@ fn the_tree_has_services_tasks_people_runners_and_removed_people() {
 #[test]
 fn the_details_list_the_readers_that_do_not_fit() {
     let mut play = showing((80, 24), with_people());
-    play.shows("more: d lists all");
+    play.shows("more rows: d lists all");
     play.act("details").shows("eve");
 }
 

@@ -9,6 +9,7 @@ use wardroom_api::v1::{
 };
 use wardroom_api::{ClusterView, TaskActivity, service_of};
 
+use crate::members;
 use crate::secrets;
 
 /// The secret values that the task's program is presumably using. For each file, and for each value inside a template,
@@ -62,6 +63,7 @@ pub fn has_ignored_signal(view: &ClusterView, file: &FileRecord) -> bool {
     let has_reloaded = TaskActivity::parse(&task.message) == Some(TaskActivity::Reloaded);
     (has_reloaded || spec.is_some_and(|spec| is_signalled(view, spec, &file.secret_id)))
         && task.files.iter().any(|own| own.secret_id == file.secret_id && own.version != file.version)
+        && !view.nodes.get(&task.node_id).is_some_and(|node| members::is_node_unreachable(view, node))
         && values_in_use(view, task).contains(&file)
 }
 

@@ -265,13 +265,13 @@ fn compact_branches(
             rows.push(stack_row(model, secret, group));
             let listed = group.iter().skip(scroll_offset(selected, count)).take(count);
             rows.extend(listed.map(|readers| compact_row(model, secret, readers, stack_of(readers))));
-            hidden_count -= group.len();
+            hidden_count -= count;
         }
         branches.push(Branch { rows, is_selected: selected.is_some(), is_dashed: false });
     }
     branches.extend(people.into_iter().take(visible_people));
     if has_more_note {
-        let note = dim(format!("and {} more: d lists all", format::number(hidden_count)));
+        let note = dim(format!("and {}: d lists all", format::count(hidden_count, "more row")));
         branches.push(Branch { rows: vec![vec![note]], is_selected: false, is_dashed: false });
     }
     branches

@@ -239,9 +239,9 @@ fn legend(model: &Model) -> [Text; LEGEND_HEIGHT as usize] {
     // Unlike wardroom's workers, a Docker Swarm does not confirm what it has delivered, so its files cannot be called
     // verified.
     let verifies = Capabilities::of(&model.cluster).verifies_deliveries;
-    let verified = if verifies { "verified" } else { "reported by Docker" };
+    let confirmed = if verifies { "verified" } else { "reported by Docker" };
     [
-        (FileState::Verified, if model.stale_since_ms().is_some() { "at the last report" } else { verified }),
+        (FileState::Verified, if model.stale_since_ms().is_some() { "at the last report" } else { confirmed }),
         (FileState::Arriving, "under way"),
         if model.states.total_files.unknown > 0 {
             (FileState::Unknown, "unknown")

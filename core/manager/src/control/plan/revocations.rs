@@ -137,7 +137,7 @@ fn add_service_revocation(
             let text =
                 format!("new tasks wait until you grant another secret or force an update, because {WITHOUT_FILE}");
             plan.add_check(CheckLevel::Warn, text);
-        } else if !state.supports(Feature::REVOKED_GRANTS) {
+        } else {
             plan.add_check(CheckLevel::Warn, format!("a task that restarts later has no file, and {WITHOUT_FILE}"));
         }
     }
