@@ -327,10 +327,14 @@ impl From<FollowUp> for StepRow<'_> {
 
 impl StepRow<'_> {
     /// The command that carries out the step, unless the step is done or the cluster does it by itself.
-    pub fn command(&self) -> Option<&str> {
+    pub fn command(&self) -> Option<String> {
         let command = match self.step {
-            Some(step) => &step.command,
-            None => &self.remainder.as_ref()?.command,
+            // The step's own command may need a secret's name filled in. Here the restart's plan warns instead.
+            Some(Step { services_to_restart, .. }) if let Some(service) = services_to_restart.first() => {
+                format!("wardroom service update --force {service}")
+            }
+            Some(step) => step.command.clone(),
+            None => self.remainder.as_ref()?.command.clone(),
         };
         (!command.is_empty()).then_some(command)
     }
@@ -493,7 +497,7 @@ pub fn step_to_fix(model: &Model) -> Option<StepRow<'_>> {
 }
 
 fn next_command(model: &Model, _: &Selection<'_>) -> Option<String> {
-    step_to_fix(model)?.command().map(str::to_owned)
+    step_to_fix(model)?.command()
 }
 
 /// If the step that `f` carries out restarts two or more services, returns the page that confirms those restarts.
