@@ -40,6 +40,25 @@ pub(crate) async fn change_services(client: &Client, dice: &Dice, world: &World)
     }
 }
 
+/// Does what an operator is told to do for a service whose new tasks wait for a revoked file: forces an update. Only
+/// the leader's client does so, because a follower may not have seen the update yet.
+pub(crate) async fn release_held_service(number: usize, client: &Client, world: &World) {
+    let held_service = |state: &State| {
+        let mut services = state.services().values();
+        services.find(|service| state.awaited_revoked_target(service).is_some()).map(|service| service.id.to_string())
+    };
+    let held = {
+        let running_managers = world.running_managers.borrow();
+        let leader = running_managers.get(&number).filter(|process| process.leadership().leads_here);
+        leader.and_then(|process| process.manager.replica().read(held_service))
+    };
+    let Some(service) = held else { return };
+    match update(client, &service).await {
+        Ok(()) => world.count("release"),
+        Err(error) => tracing::debug!(%error, "the release failed"),
+    }
+}
+
 /// Forces an update of a service, which replaces its tasks.
 async fn update(client: &Client, service: &str) -> Result<(), CallError> {
     let mut control = client.control();

@@ -39,7 +39,11 @@ pub(crate) async fn run(process_name: &str, number: usize, client: &Client, worl
     let mut name_counter = 0;
     loop {
         world.wait_for_turn(number).await;
-        if !world.is_created.get() || now_ms() >= world.work_until_ms.get() {
+        if !world.is_created.get() {
+            continue;
+        }
+        if now_ms() >= world.work_until_ms.get() {
+            service_changes::release_held_service(number, client, world).await;
             continue;
         }
         let ordered = world.ordered_calls.borrow_mut().pop_front();
