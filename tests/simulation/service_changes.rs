@@ -40,8 +40,8 @@ pub(crate) async fn change_services(client: &Client, dice: &Dice, world: &World)
     }
 }
 
-/// Does what an operator is told to do for a service whose new tasks wait for a revoked file: forces an update. Only
-/// the leader's client does so, because a follower may not have seen the update yet.
+/// Does what an operator is told to do for a service whose new tasks wait for a revoked file: forces an update. Every
+/// client does so, because a promoted node may lead, and its client gets no turns.
 pub(crate) async fn release_held_service(number: usize, client: &Client, world: &World) {
     let held_service = |state: &State| {
         let mut services = state.services().values();
@@ -49,8 +49,7 @@ pub(crate) async fn release_held_service(number: usize, client: &Client, world: 
     };
     let held = {
         let running_managers = world.running_managers.borrow();
-        let leader = running_managers.get(&number).filter(|process| process.leadership().leads_here);
-        leader.and_then(|process| process.manager.replica().read(held_service))
+        running_managers.get(&number).and_then(|process| process.manager.replica().read(held_service))
     };
     let Some(service) = held else { return };
     match update(client, &service).await {
