@@ -134,11 +134,8 @@ impl DeliveryStatus {
     }
 
     /// Lists the tasks that have not confirmed the version yet.
-    pub fn waiting_text(&self) -> String {
-        if self.waiting.is_empty() {
-            return "the tasks are still being scheduled".to_owned();
-        }
-        format!("waiting for {}", self.waiting.join(", "))
+    pub fn waiting_text(&self) -> Option<String> {
+        (!self.waiting.is_empty()).then(|| format!("waiting for {}", self.waiting.join(", ")))
     }
 }
 

@@ -151,10 +151,12 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     let delivery = DeliveryStatus::of_version(view, secret_id, *to);
     let mut verdict = cleanup_failure.unwrap_or_else(|| {
         let erased = match erases_old.then(|| ErasureStatus::after_rotation(view, rotation)) {
-            Some(remains) if remains.is_complete() => match wardroom_view::managers::may_remain_on(view, secret_id) {
-                Some(text) => format!("; v{from} {text}"),
-                None => format!("; v{from} is erased"),
-            },
+            Some(remains) if remains.is_complete() => {
+                match wardroom_view::managers::may_remain_on(view, secret_id, *from) {
+                    Some(text) => format!("; v{from} {text}"),
+                    None => format!("; v{from} is erased"),
+                }
+            }
             Some(ErasureStatus { pending_locations, .. }) if !pending_locations.is_empty() => {
                 format!("; v{from} may still be in {}", copies::abbreviated_list(&Vec::from_iter(pending_locations)))
             }
@@ -351,7 +353,11 @@ fn stall_timeout(view: &ClusterView, rotation: &v1::Rotation) -> Duration {
         let service = view.services.get(&progress.service_id)?;
         service.spec.as_ref()
     });
-    match specs.map(service_status::longest_step_ms).max() {
+    // A task that ignores the new file is first watched, and only then replaced.
+    let step_ms = |spec: &v1::ServiceSpec| {
+        service_status::longest_step_ms(spec).saturating_add(spec.update_or_default().monitor_ms)
+    };
+    match specs.map(step_ms).max() {
         Some(longest_ms) => Duration::from_millis(longest_ms),
         None => DEFAULT_STALL_TIMEOUT,
     }
@@ -421,7 +427,8 @@ fn stalled_error(view: &ClusterView, rotation: &v1::Rotation) -> Report {
     let capabilities = Capabilities::of(view);
     let progress = rotations::describe_progress(view, rotation);
     let delivery = DeliveryStatus::of_version(view, &rotation.secret_id, rotation.to);
-    let waiting = format!("{}{}", delivery.waiting_text(), reason_suffix(rotation));
+    let awaited = delivery.waiting_text().map_or_default(|text| format!(", {text}"));
+    let waiting = awaited + &reason_suffix(rotation);
     let verb = if capabilities.verifies_deliveries { "have confirmed it" } else { "have received it" };
     let hint = if capabilities.runs_rotations {
         format!("the rotation continues; follow it with `wardroom rotation inspect {}`", rotation.id)
@@ -434,7 +441,7 @@ fn stalled_error(view: &ClusterView, rotation: &v1::Rotation) -> Report {
     };
     Report::new(
         Exit::Timeout,
-        format!("version {} of {name} was created, but not all tasks {verb} yet: {progress}, {waiting}", rotation.to),
+        format!("version {} of {name} was created, but not all tasks {verb} yet: {progress}{waiting}", rotation.to),
     )
     .hint(hint)
 }

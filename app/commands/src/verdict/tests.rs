@@ -80,6 +80,16 @@ fn rotated() -> ClusterView {
 }
 
 #[test]
+fn a_rotation_has_time_to_watch_a_task_and_then_its_replacement() {
+    let mut view = rotated();
+    let spec = view.services.get_mut("s").unwrap().spec.as_mut().unwrap();
+    spec.update = Some(wardroom_api::v1::RollSettings { monitor_ms: 60_000, ..spec.update_or_default() });
+    let change = rotate(&mut view, RotationPhase::Rolling, |_| ());
+    let State::UnderWay { stall_timeout } = judged(&change, &view, false).state else { panic!("it has ended") };
+    assert!(stall_timeout > Duration::from_mins(2), "{stall_timeout:?}");
+}
+
+#[test]
 fn a_revocation_warns_of_a_running_reader_and_of_a_backup() {
     let mut view = cluster(&[VersionState::Destroyed], FileRecordState::Erased);
     let backup = BackupRecord { at_ms: 2_000, file: "a.age".into(), hostname: "m1".into(), ..BackupRecord::default() };

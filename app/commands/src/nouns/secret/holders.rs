@@ -380,7 +380,7 @@ mod tests {
         assert_eq!(proof.verified, ["web.1 on worker-1"]);
         assert_eq!(proof.waiting, ["web.2 on worker-2", "web.3 on worker-2"]);
         assert_eq!(proof.verified_text(), "verified in 1 task on worker-1");
-        assert_eq!(proof.waiting_text(), "waiting for web.2 on worker-2, web.3 on worker-2");
+        assert_eq!(proof.waiting_text().unwrap(), "waiting for web.2 on worker-2, web.3 on worker-2");
         assert_eq!(DeliveryStatus::of_version(&view, "other", 2).verified_text(), "no task uses it");
     }
 
