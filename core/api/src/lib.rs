@@ -58,7 +58,7 @@ pub use wardroom_records::node::{NodeMessage, RunnerHostname};
 pub use wardroom_records::plan::{MAY_FAIL, NO_READY_NODE, OUTAGE, StackWarning, ValueCheck, WITHOUT_FILE};
 pub use wardroom_records::rotation::RotationMessage;
 pub use wardroom_records::swarm::{LostSwarmNode, StuckRollback};
-pub use wardroom_records::task::{ProgramHealth, TaskActivity};
+pub use wardroom_records::task::{MissingFile, ProgramHealth, TaskActivity};
 pub use wardroom_records::{BOOT_ID_FACT, DEFAULT_RETIRE_AFTER_MS, PASSES_ON_LABEL, audit};
 pub use wardroom_text::{patterns, plural};
 

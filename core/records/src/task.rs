@@ -1,4 +1,4 @@
-//! Defines the status messages of a running task from which managers and clients learn what the task is doing.
+//! Defines the status messages of a task from which managers and clients learn what the task is doing.
 
 use std::fmt;
 
@@ -6,6 +6,33 @@ const RELOADING: &str = "reloading";
 const AWAITING_JOB: &str = "the restart waits for the job ";
 const RELOADED: &str = "reloaded";
 const SYNCING: &str = "syncing";
+
+const REVOKED: &str = " was revoked; grant another secret with target=";
+const NO_VERSION: &str = " has no version to deliver; rotate it, or use --secret-rm if the service does not need it";
+
+/// Why a new task gets no node although there may be one. `Display` writes the task's status message.
+#[derive(Clone, Copy, Debug)]
+pub enum MissingFile<'a> {
+    Revoked { target: &'a str },
+    NoVersion { secret: &'a str },
+}
+
+impl MissingFile<'_> {
+    pub fn is_named_in(message: &str) -> bool {
+        message.contains(REVOKED) || message.ends_with(NO_VERSION)
+    }
+}
+
+impl fmt::Display for MissingFile<'_> {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Revoked { target } => {
+                write!(f, "its file {target}{REVOKED}{target}, or start without it with `service update --force`")
+            }
+            Self::NoVersion { secret } => write!(f, "secret {secret}{NO_VERSION}"),
+        }
+    }
+}
 
 /// The progress of a running task in applying a change of its files. Workers report it as the task's status message,
 /// which `Display` writes.

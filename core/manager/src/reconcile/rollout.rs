@@ -165,12 +165,14 @@ impl<'a> TaskChanges<'a, '_> {
 /// Whether the rollout may change `task` now.
 ///
 /// Changing only its files is usually allowed. A one-off task (a single run of a program) is never replaced. While the
-/// service's update is paused, a task is replaced only if a secret version that was rolled back is among its files, or
-/// is still used by its program.
+/// service's update is paused, or its replacement could not start, a task is replaced only if a secret version that was
+/// rolled back is among its files, or is still used by its program.
 pub(crate) fn may_change_now(queue: &RolloutQueue<'_>, task: &Task) -> bool {
+    let has_no_replacement =
+        task.status.state == TaskState::Running && queue.state.awaited_revoked_target(queue.service).is_some();
     let may_be_replaced = if queue.service.spec.one_off {
         false
-    } else if queue.service.is_paused() {
+    } else if queue.service.is_paused() || has_no_replacement {
         has_failed_version(queue.state, task) || uses_failed_version(queue.state, task)
     } else {
         true

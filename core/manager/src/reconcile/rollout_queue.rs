@@ -8,6 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use wardroom_api::MissingFile;
 use wardroom_api::RotationMessage;
 use wardroom_state::State;
 use wardroom_state::model::ids::{RotationId, SecretId};
@@ -300,16 +301,11 @@ impl<'a> RolloutQueue<'a> {
             return None;
         }
         if let Some(target) = self.state.awaited_revoked_target(self.service) {
-            return Some(format!(
-                "its file {target} was revoked; grant another secret with target={target}, or start without it with \
-                 `service update --force`"
-            ));
+            return Some(MissingFile::Revoked { target }.to_string());
         }
         let grant = self.service.spec.grants.iter().find(|grant| self.version_for_new_task(grant).is_none())?;
         let secret = self.state.secret_name(&grant.secret);
-        Some(format!(
-            "secret {secret} has no version to deliver; rotate it, or use --secret-rm if the service does not need it"
-        ))
+        Some(MissingFile::NoVersion { secret }.to_string())
     }
 
     /// The time by which the task's program must have read the new versions of its secret files. If it has not, the

@@ -151,6 +151,12 @@ fn explain_wait(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String>
     if let Some(reason) = queue.wait_reason(rotation) {
         return Some(reason.to_owned());
     }
+    let needs_new_task = |task: &Task| task.node.is_none() || queue.is_outdated(task);
+    if let Some(reason) = queue.describe_missing_value()
+        && (queue.live_tasks().any(needs_new_task) || !all_slots_filled(queue, rotation))
+    {
+        return Some(format!("waits for service {}: {reason}", queue.service.spec.name));
+    }
     if let Some(task) = queue.task_lost_on_trial() {
         let next_step = "bring the node back, or drain it";
         return Some(format!(

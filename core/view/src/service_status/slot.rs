@@ -234,7 +234,11 @@ impl ServiceContext<'_> {
             return Some(Delay {
                 what,
                 until_ms: deadline(since_ms, PLACEMENT_TIMEOUT_MS),
-                advice: Advice::CheckNodes,
+                advice: if wardroom_api::MissingFile::is_named_in(&task.message) {
+                    Advice::ListTasks
+                } else {
+                    Advice::CheckNodes
+                },
             });
         }
         if members::is_task_unreachable(self.view, task)

@@ -64,6 +64,11 @@ fn check_assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, vers
             .since(task.state_since_ms)
             .with_command(format!("wardroom service ps --no-trunc {}", wardroom_api::service_of(name)));
     }
+    if task.node_id.is_empty() && wardroom_api::MissingFile::is_named_in(&task.message) {
+        return Link::failed(Step::Assignment, format!("{name} cannot start{}", reason_suffix(task)))
+            .since(task.state_since_ms)
+            .with_command(format!("wardroom service ps --no-trunc {}", wardroom_api::service_of(name)));
+    }
     if task.node_id.is_empty() {
         return Link::waiting(Step::Assignment, format!("{name} is waiting for a node{}", reason_suffix(task)))
             .since(task.state_since_ms)

@@ -109,8 +109,12 @@ pub(super) fn add_replacement_step(
     detail: String,
 ) {
     plan.add_step(PlanAction::Restart, service_subject(spec), detail);
-    if let Some(target) = state.awaited_revoked_target(service).filter(|_| *spec == service.spec) {
-        plan.add_check(CheckLevel::Warn, format!("{}{OUTAGE}its new tasks wait for the revoked {target}", spec.name));
+    if let Some(target) = state.awaited_revoked_target(service)
+        && spec.run == service.spec.run
+        && spec.grants.iter().all(|grant| grant.target != target)
+    {
+        let text = format!("{} restarts only after you replace the revoked {target} or force an update", spec.name);
+        plan.add_check(CheckLevel::Warn, text);
     }
     let running = serving_tasks(state, service).len();
     let publishes_ports = spec.run.ports.iter().any(|port| port.published != 0);

@@ -27,6 +27,22 @@ fn stayed(cluster: &TestCluster, before: &[TaskId]) -> usize {
 }
 
 #[test]
+fn a_rotation_keeps_a_task_whose_replacement_would_wait_for_a_revoked_file() {
+    let mut cluster = web(Programs::ReadAtStart, 1, &["db", "key"], |_| {});
+    cluster.apply(Command::RevokeSecret { secret: SecretId::new("key"), version: None, expected: None });
+    let before = cluster.live_ids();
+    let id = cluster.rotate("db");
+    cluster.settle_in_time();
+    assert_eq!(cluster.live_ids(), before);
+    let message = message(&cluster, &id);
+    assert!(message.starts_with("waits for service web: its file key was revoked"), "{message}");
+
+    cluster.update("web", |spec| spec.run.force += 1);
+    cluster.settle_in_time();
+    assert_eq!((cluster.phase(&id), stayed(&cluster, &before)), (RotationPhase::Done, 0));
+}
+
+#[test]
 fn a_program_that_reads_the_new_version_keeps_running_and_is_watched() {
     let mut cluster = web(Programs::NeverRead, 2, &["db"], |_| {});
     cluster.programs = Programs::ReadAgain;
