@@ -106,7 +106,7 @@ fn visit(terminal: &mut Terminal, way: &str, keys: &str) -> Vec<Duration> {
 /// Counts the bytes that the map sends to a terminal of 80x24 in the busiest second of a rotation.
 fn rotation_on_the_map() {
     let mut terminal = Terminal::open(&binary(), &["demo"], &[], 24, 80);
-    terminal.shows("Try: press r, then y");
+    terminal.shows("Try: r rotates");
     terminal.is_quiet_for(SETTLED);
     terminal.keys("r");
     terminal.shows("y rotate it");

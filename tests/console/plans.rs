@@ -222,7 +222,7 @@ fn the_plan_of_a_grant_names_the_worker_and_the_people_that_it_newly_reaches() {
         "db v1 ─",
         "─ worker-2 new",
         "GRANTS shop_web 1 task gets the file, without a restart",
-        "REACHES worker-2 does not have it now ben can then read it, through shop_web",
+        "REACHES worker-2 will then hold it too ben can then read it, through shop_web",
     ];
     let (_, screen) = plan_shows(&demo, "service update --secret-add db shop_web", &texts);
     assert!(!screen.contains("CREATES"), "{screen}");

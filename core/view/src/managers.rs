@@ -84,7 +84,10 @@ pub fn with_managers(mut view: ClusterView, status: &StatusResponse) -> ClusterV
 
 /// The hostnames of the unreachable managers that are not known to have the latest change of the secret.
 pub fn unreachable_without(view: &ClusterView, secret: &Secret) -> Vec<String> {
-    let index = secret.version_index;
+    unreachable_without_entry(view, secret.version_index)
+}
+
+fn unreachable_without_entry(view: &ClusterView, index: u64) -> Vec<String> {
     // A removed secret has no index, and a Docker Swarm does not report its managers' logs.
     if index == 0 || !Capabilities::of(view).destroys_revoked_values {
         return Vec::new();
@@ -97,9 +100,14 @@ pub fn unreachable_without(view: &ClusterView, secret: &Secret) -> Vec<String> {
     view.unreachable_managers.keys().filter(|id| !has_entry(id)).map(|id| view.hostname(id).to_owned()).collect()
 }
 
-/// Says which managers may have missed the destruction of a secret's value, as `may still be on manager-3`.
-pub fn may_remain_on(view: &ClusterView, secret_id: &str) -> Option<String> {
-    let behind = unreachable_without(view, view.secrets.get(secret_id)?);
+/// Says which managers may have missed the destruction of a secret's version, as `may still be on manager-3`.
+pub fn may_remain_on(view: &ClusterView, secret_id: &str, version: u32) -> Option<String> {
+    let secret = view.secrets.get(secret_id)?;
+    // A version records only when it was destroyed. The entry of any later audit record comes after that.
+    let destroyed_at_ms = secret.version(version).map_or(i64::MAX, |version| version.state_since_ms);
+    let later_record = view.audit.values().find(|record| record.at_ms > destroyed_at_ms && record.index > 0);
+    let index = later_record.map_or(u64::MAX, |record| record.index).min(secret.version_index);
+    let behind = unreachable_without_entry(view, index);
     (!behind.is_empty()).then(|| format!("may still be on {}", behind.join(", ")))
 }
 

@@ -250,13 +250,13 @@ pub fn service_state(model: &Model, rotation: &Rotation, service: &RotationProgr
     if unreached > 0 {
         warning(symbol::UNKNOWN) + plain(format!(" {} unreachable", format::count(unreached, "task")))
     } else if total == 0 {
-        dim(format!("{} no running task", symbol::WAITING))
+        dim(format!("{} {}", symbol::WAITING, lists::services::tasks::no_tasks_note(rotation)))
     } else if rotation.phase() == RotationPhase::Failed && updated < total {
         bad(symbol::BAD) + plain(format!(" {updated} of {total} have v{to}"))
     } else if updated == total && is_rollback {
         good(symbol::GOOD) + plain(format!(" back on v{to}"))
     } else if rotation.phase() == RotationPhase::Done {
-        good(symbol::GOOD) + plain(format!(" every task got v{to}"))
+        good(symbol::GOOD) + plain(format!(" every running task got v{to}"))
     } else if updated == total && has_passed_monitor_time {
         good(symbol::GOOD) + plain(format!(" every task has v{to}"))
     } else if updated == total {
@@ -306,7 +306,7 @@ fn failure_policy_text(rotation: &Rotation) -> String {
 /// Says how long a successful rotation took, and what has become of the old version.
 fn success_text(model: &Model, rotation: &Rotation) -> String {
     let duration_ms = rotation.finished_at_ms.saturating_sub(rotation.started_at_ms).max(MIN_DURATION_MS);
-    let has_unreachable = model.states.files_of_secret(&rotation.secret_id).unknown > 0;
+    let has_unreachable = rotations::unreached_tasks(&model.cluster, rotation, None) > 0;
     let place = if has_unreachable { " on the reachable workers" } else { "" };
     let finished = format!("The rotation to v{} finished{place} within {}.", rotation.to, time::elapsed(duration_ms));
     let old_version = rotation.from;

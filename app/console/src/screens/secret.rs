@@ -7,7 +7,7 @@ use wardroom_api::teams::STACK_LABEL;
 use wardroom_api::v1::{Rotation, Secret};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{self, Copies, ErasureStatus};
-use wardroom_view::{credentials, evidence, format, managers, rotations, secrets, time};
+use wardroom_view::{credentials, format, managers, rotations, secrets, time};
 
 use super::charts::axis;
 use super::parts::layout::{
@@ -21,7 +21,7 @@ use super::{Canvas, map};
 use crate::model::size::WIDE;
 use crate::model::{ListId, Model};
 use crate::operations::catalog::{edit_config, unconfirmed_copies};
-use crate::rows::lists::cluster::files::describe_counts;
+use crate::rows::lists::cluster::files::{self, describe_counts};
 use crate::rows::lists::secrets::readers;
 use crate::rows::lists::secrets::secret::own_labels;
 use crate::rows::lists::secrets::versions::{copies_table, history_table, lifetime, pinned_by, versions_table};
@@ -222,13 +222,13 @@ fn properties(model: &Model, secret: &Secret) -> Vec<String> {
 /// Names the workers that still have to erase files of the secret, or else counts its files in memory.
 fn files_note(model: &Model, secret: &Secret) -> Text {
     let files = model.states.files_of_secret(&secret.id);
-    let pending: Vec<_> =
-        model.states.pending_erasures(&model.cluster, &secret.id).filter(|file| evidence::was_held(file)).collect();
+    let mut pending = files::of_secret(&model.cluster, &secret.id);
+    pending.retain(|file| file.must_be_erased(&model.cluster));
     if !pending.is_empty() {
         // Name the workers here, because these files usually belong to tasks that have ended, which the list does not
         // show.
         let workers: BTreeSet<String> =
-            pending.iter().map(|file| model.cluster.hostname(&file.node_id).to_owned()).collect();
+            pending.iter().map(|file| model.cluster.hostname(&file.file_record.node_id).to_owned()).collect();
         let workers = copies::abbreviated_list(&Vec::from_iter(workers));
         return bad(format!("{} {} to erase on {workers}", symbol::BAD, format::count(pending.len(), "file")));
     }
@@ -322,7 +322,7 @@ fn old_version_state(model: &Model, rotation: &Rotation) -> Option<Text> {
         bad(format!("{} v{old_version} is not erased everywhere", symbol::BAD))
     } else if !erasure.is_complete() {
         dim(format!("{} v{old_version} is still to be erased", symbol::WAITING))
-    } else if let Some(text) = managers::may_remain_on(&model.cluster, &rotation.secret_id) {
+    } else if let Some(text) = managers::may_remain_on(&model.cluster, &rotation.secret_id, old_version) {
         warning(format!("{} v{old_version} {text}", symbol::UNKNOWN))
     } else if unconfirmed_copies::is_synced(&model.cluster, &rotation.secret_id) {
         accent(symbol::UNVERIFIED) + plain(format!(" v{old_version} is erased (in the Swarm, according to Docker)"))

@@ -35,7 +35,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         canvas.lines(area, [dim("there are no grants to show: press esc, then a, to grant a secret")]);
         return;
     };
-    let area = draw_page_title(canvas, area, "Why", &page_title(first_chain, &chains), Text::default());
+    let area = draw_page_title(canvas, area, "Why", &page_title(model, first_chain, &chains), Text::default());
     let area = draw_pending_erasures(canvas, area, model);
 
     let max_list_height = (area.height / 2).max(area.height.saturating_sub(EXPLANATION_HEIGHT));
@@ -65,14 +65,16 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 /// Returns the title of the Why screen. Each chain is one row, which traces a secret to a service's task. The title
-/// names what all rows have in common: their service, their secret, or both.
-fn page_title(first: &Chain<'_>, chains: &[Chain<'_>]) -> String {
+/// names what all rows have in common: their service or task, their secret, or both.
+fn page_title(model: &Model, first: &Chain<'_>, chains: &[Chain<'_>]) -> String {
+    let is_one_task = matches!(model.screen(), ScreenId::Why { task: Some(_), .. });
+    let subject = if is_one_task { &first.name } else { first.service };
     if chains.iter().any(|chain| chain.service != first.service) {
         format!("services that read {}", first.secret)
     } else if chains.iter().any(|chain| chain.secret != first.secret) {
-        format!("{} and its secrets", first.service)
+        format!("{subject} and its secrets")
     } else {
-        format!("{} reads {}", first.service, first.secret)
+        format!("{subject} reads {}", first.secret)
     }
 }
 
@@ -94,12 +96,14 @@ fn chains_summary(chains: &[Chain<'_>]) -> Text {
 fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let ScreenId::Why { pairs, .. } = model.screen() else { return area };
     let secret_ids: BTreeSet<&str> = pairs.iter().map(|pair| pair.secret_id.as_str()).collect();
-    let files: Vec<_> =
-        secret_ids.into_iter().flat_map(|id| model.states.pending_erasures(&model.cluster, id)).collect();
+    let services = pairs.iter().filter_map(|pair| model.cluster.services.get(&pair.service_id));
+    let names: BTreeSet<&str> = services.map(format::service_name).collect();
+    let files = secret_ids.into_iter().flat_map(|id| model.states.pending_erasures(&model.cluster, id));
+    let files: Vec<_> = files.filter(|file| names.contains(wardroom_api::service_of(&file.task_name))).collect();
     if files.is_empty() {
         return area;
     }
-    let count = bad(format!("{} {} still to be erased", symbol::BAD, format::count(files.len(), "old file")));
+    let count = bad(format!("{} {} still to be erased", symbol::BAD, format::count(files.len(), "file")));
     let locations = copies::abbreviated_list(&copies::locations(&model.cluster, files));
     canvas.lines(area, [count + dim(format!(": {locations}"))]);
     below(area, 1 + BLANK_LINE)

@@ -202,7 +202,7 @@ fn a_finished_rotation_has_a_result_even_without_tasks() {
     let mut view = cluster();
     view.rotations.get_mut("r-0").unwrap().services.clear();
     let mut play = showing(view, ScreenId::Tasks);
-    play.down().enter().shows("reached no task");
+    play.down().enter().shows("waited for no task");
     play.shows("finished within 9 s. The managers still store v1.");
 }
 

@@ -75,3 +75,24 @@ fn nothing_is_starting_without_a_worker() {
     play.keys("5").shows("x no worker");
     play.hides("starting");
 }
+
+#[test]
+fn a_grant_on_silent_workers_is_unknown() {
+    let mut play = with_silent_workers(NodeState::Down, |_| {});
+    play.keys("5]").shows("? unknown");
+    play.hides("granted and read");
+}
+
+#[test]
+fn a_stopped_manager_has_missed_only_later_destructions() {
+    let mut view = cluster();
+    let last_index = view.managers["id-mgr-1"].last_index;
+    let secret = view.secrets.get_mut("s-db_password").unwrap();
+    secret.version_index = last_index + 9;
+    (secret.versions[0].state_since_ms, secret.versions[1].state_since_ms) = (10, 30);
+    let numbers = [secret.versions[0].number, secret.versions[1].number];
+    view.audit = [(1, v1::AuditRecord { index: last_index, at_ms: 20, ..Default::default() })].into();
+    view.unreachable_managers.insert("id-mgr-1".into(), "no heartbeat".into());
+    let may_remain = |number| wardroom_view::managers::may_remain_on(&view, "s-db_password", number).is_some();
+    assert_eq!(numbers.map(may_remain), [false, true]);
+}

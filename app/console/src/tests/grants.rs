@@ -94,7 +94,7 @@ fn a_cell_says_whether_the_secret_is_delivered_and_read() {
     assert_eq!(symbols(&mut play, "db_password"), "*~..");
     assert_eq!(symbols(&mut play, "pay_webhook_sig"), "..*o");
     assert_eq!(symbols(&mut play, "pay_tls_key"), "..#.");
-    play.keys(" ").shows("a task read it");
+    play.keys(" ").shows("a task first read it");
     assert_eq!(symbols(&mut play, "db_password"), "-~..");
 }
 
@@ -169,5 +169,5 @@ fn the_page_of_a_widely_shared_secret_has_one_row_for_each_service() {
     let readers = play.model.cluster.services_granted("s-db_password").count();
     assert!(readers > 8);
     assert_eq!(play.model.list(ListId::Readers).unwrap().keys.len(), readers);
-    play.shows("LAST READ");
+    play.shows("FIRST READ");
 }

@@ -143,7 +143,18 @@ fn a_leader_that_was_cut_off_after_its_last_report_gets_no_invented_entries() {
     let mut play = showing((120, 40), view);
     assert!(!cells(&mut play, "mgr-1").contains(':'));
     play.shows("13 entries behind; last known log, 11:58:09");
-    play.shows("any entries it adds stay uncommitted");
+    play.shows("which can commit nothing");
+}
+
+#[test]
+fn without_a_leader_the_last_entries_of_a_stopped_manager_are_unknown() {
+    let mut view = cluster();
+    status(&mut view, "mgr-2").role = "candidate".into();
+    for name in ["mgr-1", "mgr-3"] {
+        status(&mut view, name).last_index = 18_840;
+        view.unreachable_managers.insert(format!("id-{name}"), "no heartbeat".into());
+    }
+    showing((120, 40), view).shows("stored on at least 1 of 3 managers");
 }
 
 #[test]

@@ -96,7 +96,7 @@ checks! {
     Upgrade "upgrade" Wardroom "all nodes run the same release";
     Service "service" Every "every service is running normally" {
         Failure "services have failed" "service ls" About::Services("state=failed|paused|rolled");
-        Warning "services have failed recently" "service ls" About::ALL_SERVICES;
+        Warning "services are not running normally" "service ls" About::ALL_SERVICES;
     };
     Update "update" Every "no service update has failed" {
         Warning "services failed to update" "service ls" About::Services("state=paused|rolled");

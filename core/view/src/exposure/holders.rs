@@ -164,15 +164,18 @@ pub(super) fn find_holders(
         }
     }
 
-    // The remaining copies show who may still have it.
+    // The remaining copies show who may still have it. Several versions at one path are one file.
+    let mut counted_files = BTreeSet::new();
     for version in versions {
         let remaining = Copies::find(view, &secret.id, VersionScope::One(*version));
         for file in remaining.pending.into_iter().chain(remaining.lost).chain(remaining.old_templates) {
             let hostname = copies::hostname(view, file);
             for task in task_names(file) {
                 let holder = collector.add_file(hostname, task, file.since_ms);
-                holder.remaining_file_hosts.push(hostname.to_owned());
-                holder.has_unconfirmed_file |= file.copy.is_none() && file.state() == FileRecordState::Pending;
+                if counted_files.insert((hostname, &file.task_id, task, &file.target)) {
+                    holder.remaining_file_hosts.push(hostname.to_owned());
+                    holder.has_unconfirmed_file |= file.copy.is_none() && file.state() == FileRecordState::Pending;
+                }
             }
         }
     }

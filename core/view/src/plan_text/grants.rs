@@ -219,7 +219,7 @@ fn new_access_lines(added: &[&GrantEdit], view: &ClusterView) -> Vec<PlanLine> {
     let pronoun = if are_about_one_secret(added) { "it" } else { "one of them" };
     let mut lines = Vec::new();
     if !new_workers.is_empty() {
-        let text = format!("{} not have {pronoun} now", if new_workers.len() == 1 { "does" } else { "do" });
+        let text = format!("will then hold {pronoun} too");
         lines.push(PlanLine::for_names(Verb::Reaches, Vec::from_iter(new_workers), "worker", text));
     }
     if !services_by_operator.is_empty() {

@@ -254,7 +254,7 @@ pub fn rotate_page(secrets: &Targets<'_, Secret>, erase_default: EraseDefault) -
         }
         line
     });
-    page.with_secret_field(hidden_field)
+    page.titled("Rotate").with_secret_field(hidden_field)
 }
 
 /// Adds the choice for `--erase-old` to the form, and returns it. Adds nothing if there is no old value to erase.

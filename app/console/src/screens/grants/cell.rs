@@ -7,6 +7,7 @@ use wardroom_view::{format, grants};
 use crate::model::Model;
 use crate::operations::{GrantCell, GrantEdit};
 use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
+use crate::rows::lists::services::tasks::is_state_unknown;
 use crate::theme::symbol;
 use crate::widgets::{Text, accent, bad, dim, good, line, plain, warning};
 
@@ -23,6 +24,8 @@ pub enum CellState {
     Unread,
     /// At least one task does not have the granted version yet.
     Pending,
+    /// The worker of at least one task is unreachable.
+    Unknown,
     Revoked,
     ToAdd,
     ToRemove,
@@ -47,6 +50,9 @@ impl CellState {
         if secret_grants.iter().any(|grant| is_revoked(secret, grants::effective_version(secret, grant))) {
             return Self::Revoked;
         }
+        if tasks.iter().any(|task| is_state_unknown(model, task)) {
+            return Self::Unknown;
+        }
         let is_delivered = tasks.is_empty()
             || secret_grants.iter().all(|grant| {
                 grants::is_verified_in_all_tasks(view, tasks, grant, grants::effective_version(secret, grant))
@@ -55,7 +61,7 @@ impl CellState {
             return Self::Pending;
         }
         match Reads::of(view, tasks, &secret.id) {
-            Reads::Last(_) => Self::Read,
+            Reads::First(_) => Self::Read,
             Reads::None => Self::Unread,
             Reads::Unknown => Self::Granted,
         }
@@ -67,6 +73,7 @@ impl CellState {
             Self::Unread => warning(symbol::WAITING),
             Self::Granted => plain(symbol::ENTRY),
             Self::Pending => accent(symbol::UNDER_WAY),
+            Self::Unknown => warning(symbol::UNKNOWN),
             Self::Revoked => bad(symbol::BAD),
             Self::ToAdd => accent("+"),
             Self::ToRemove => bad("-"),
@@ -80,6 +87,7 @@ impl CellState {
             Self::Unread => "not read",
             Self::Granted => "granted",
             Self::Pending => "pending",
+            Self::Unknown => "unknown",
             Self::Revoked => "revoked",
             Self::ToAdd => "to add",
             Self::ToRemove => "to remove",

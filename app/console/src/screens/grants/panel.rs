@@ -12,6 +12,7 @@ use crate::operations::{GrantCell, GrantEdit};
 use crate::rows::lists::secrets::reader_summary::{Reads, is_revoked};
 use crate::rows::lists::services::grants::selected_pair;
 use crate::rows::lists::services::service;
+use crate::rows::lists::services::tasks::is_state_unknown;
 use crate::screens::Canvas;
 use crate::screens::parts::layout::{first_lines, rows_that_fit, wrap_width};
 use crate::theme::symbol;
@@ -72,11 +73,16 @@ fn describe_grant(model: &Model, service: &Service, secret: &Secret) -> Vec<Text
         dim("no running task")
     } else {
         let verified_count = grants::count_verified_tasks(view, &tasks, grant, version);
-        let text = format!("v{version} is in {verified_count} of {}", format::count(tasks.len(), "task"));
-        if verified_count < tasks.len() { warning(text) } else { plain(text) }
+        let place = format!("in {verified_count} of {}", format::count(tasks.len(), "task"));
+        if tasks.iter().any(|task| is_state_unknown(model, task)) {
+            warning(format!("v{version} was last seen {place}"))
+        } else {
+            let text = format!("v{version} is {place}");
+            if verified_count < tasks.len() { warning(text) } else { plain(text) }
+        }
     };
     let reads = match Reads::of(view, &tasks, &secret.id) {
-        Reads::Last(at_ms) => dim("last read ") + plain(time::clock_or_day(model.now_ms, at_ms)),
+        Reads::First(at_ms) => dim("first read ") + plain(time::clock_or_day(model.now_ms, at_ms)),
         Reads::None => warning("no running task has read it"),
         Reads::Unknown => dim("no known reads"),
     };
@@ -136,8 +142,8 @@ fn edit_effect(model: &Model, tasks: &[&Task], secret: &Secret, edit: &GrantEdit
     let task_count = format::count(tasks.len(), "task");
     match (edit, Reads::of(&model.cluster, tasks, &secret.id)) {
         (GrantEdit::Add(_), _) => dim(format!("a new file in {task_count}")),
-        (GrantEdit::Remove, Reads::Last(at_ms)) => {
-            warning(format!("a task read it {}", time::relative(model.now_ms, at_ms.min(model.now_ms))))
+        (GrantEdit::Remove, Reads::First(at_ms)) => {
+            warning(format!("a task first read it {}", time::relative(model.now_ms, at_ms.min(model.now_ms))))
         }
         (GrantEdit::Remove, _) => dim(format!("the file is erased in {task_count}")),
     }

@@ -199,7 +199,7 @@ fn compact_columns(trunk_heading: &str) -> Vec<Column> {
         Column::new("TASKS"),
         Column::new("HAS"),
         Column::new("WORKERS").optional(2),
-        Column::new("LAST READ").optional(1).requires(|cluster| cluster.tracks_reads),
+        Column::new("FIRST READ").optional(1).requires(|cluster| cluster.tracks_reads),
     ]
 }
 

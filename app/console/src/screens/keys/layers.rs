@@ -416,9 +416,9 @@ fn disks_in_one_line(disks: &[Layer], width: u16) -> Text {
 fn other_version_keys(model: &Model, secret: &Secret, are_stolen: bool, width: u16) -> Text {
     let mut text = Text::default();
     let mut has_explained_symbol = false;
-    let may_remain = managers::may_remain_on(&model.cluster, &secret.id).is_some();
     for version in secret.versions.iter().rev().filter(|version| version.number != secret.current) {
         let name = format!(" v{}", version.number);
+        let may_remain = managers::may_remain_on(&model.cluster, &secret.id, version.number).is_some();
         // The check value that identifies a version's key is empty once that key is destroyed.
         let is_destroyed = version.key_check.is_empty();
         let item = if is_destroyed && may_remain {

@@ -1,6 +1,6 @@
 //! Says in the map's heading what is happening to the selected secret, or else where it is.
 
-use wardroom_api::v1::{Rotation, RotationPhase, Secret};
+use wardroom_api::v1::{Rotation, RotationPhase};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::swarm;
 use wardroom_view::rotations::Step;
@@ -32,7 +32,7 @@ pub fn text(context: &DrawContext<'_>, screen_width: u16) -> Text {
     if let Some(rotation) = running_rotation(model, distribution.secret) {
         return rotation_headline(model, rotation, Step::of(&model.cluster, rotation), name, width);
     }
-    let erasure_count = distribution.in_memory().filter(|file| must_be_erased(file, distribution.secret)).count();
+    let erasure_count = distribution.in_memory().filter(|file| file.must_be_erased(&model.cluster)).count();
     if erasure_count > 0 {
         // A file that was only sent may have arrived.
         let is_in_doubt = |file: &&File<'_>| file.state == FileState::Unanswered && file.file_record.erasure_pending;
@@ -56,13 +56,6 @@ pub fn text(context: &DrawContext<'_>, screen_width: u16) -> Text {
         return list_settings;
     }
     location_headline(context, distribution, width)
-}
-
-/// Whether the heading should warn about the file. On an unreachable worker, a file with the current value waits for
-/// its erasure only because its task was replaced.
-fn must_be_erased(file: &File<'_>, secret: &Secret) -> bool {
-    let is_outdated = file.file_record.erasure_pending && file.file_record.version != secret.current;
-    file.state == FileState::MustBeErased || (file.state == FileState::Unknown && is_outdated)
 }
 
 /// Says where the selected secret is, in the longest wording that fits.

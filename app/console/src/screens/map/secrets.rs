@@ -228,7 +228,7 @@ fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Versi
         dim(format!("{} kept", symbol::NOTHING))
     } else if !ErasureStatus::after_revoke(view, &secret.id, VersionScope::One(version.number)).is_complete() {
         bad(symbol::BAD) + " not erased".into()
-    } else if managers::may_remain_on(view, &secret.id).is_some() {
+    } else if managers::may_remain_on(view, &secret.id, version.number).is_some() {
         FileState::Unknown.symbol() + plain(" unknown")
     } else {
         dim(format!("{} erased", symbol::NOTHING))

@@ -13,7 +13,7 @@ pub fn demo_tip(model: &Model) -> Option<&'static str> {
         return None;
     }
     Some(match model.screen() {
-        ScreenId::Cluster => "Try: press r, then y, to rotate. Z is slow motion; :learn starts lessons",
+        ScreenId::Cluster => "Try: r rotates the secret. Z is slow motion; :learn starts lessons",
         ScreenId::Raft => "Try: press D, then y, to stop the leader. Z slows down the election",
         ScreenId::Keys => "Try: press tab, then move down to see what each theft would expose",
         ScreenId::People => "Try: n adds a person or a runner. F4 resets the demo",

@@ -133,6 +133,7 @@ pub fn slot_cell(slot: Slot, term: Option<u64>, width: usize) -> Text {
         Slot::Uncommitted => (symbol::UNCOMMITTED, term_tone(term)),
         Slot::Abandoned => (symbol::UNCOMMITTED, Tone::Bad),
         Slot::Missing => (symbol::NOTHING, Tone::Line),
+        Slot::Unknown => (symbol::UNKNOWN, Tone::Dim),
     };
     styled(symbol.repeat(width), tone)
 }

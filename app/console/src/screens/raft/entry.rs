@@ -7,7 +7,7 @@ use wardroom_view::{format, time};
 use super::term_tone;
 use crate::model::Model;
 use crate::rows::lists::cluster::raft::entries;
-use crate::rows::lists::cluster::raft::logs::Logs;
+use crate::rows::lists::cluster::raft::logs::{Logs, Slot};
 use crate::screens::Canvas;
 use crate::screens::parts::layout::wrap_width;
 use crate::widgets::{Text, dim, key, strong, styled};
@@ -71,7 +71,9 @@ fn encryption_note(width: usize) -> Text {
 /// could commit the entry.
 fn holders_note(logs: &Logs<'_>, index: u64) -> String {
     let names: Vec<&str> = logs.holders(index).map(|log| log.manager.node.hostname.as_str()).collect();
+    let may_have_more = logs.all.iter().any(|log| logs.slot(log, index) == Slot::Unknown);
     match names.len() {
+        count @ 1.. if may_have_more => format!("stored on at least {count} of {} managers", logs.all.len()),
         0 => "abandoned".to_owned(),
         1..=MAX_NAMED_MANAGERS => format!("stored on {}", names.join(" and ")),
         count if count == logs.all.len() => format!("stored on all {count} managers"),

@@ -259,7 +259,7 @@ fn remarks(model: &Model, logs: &Logs<'_>, log: &Log<'_>) -> Vec<Text> {
     if abandoned_count > 0 {
         remarks.push(dim("discarded when this manager reconnects"));
     } else if logs.is_deposed(log) {
-        remarks.push(dim("former leader; any entries it adds stay uncommitted"));
+        remarks.push(dim("former leader, which can commit nothing"));
     }
     remarks
 }
@@ -319,6 +319,9 @@ fn draw_commit_line(canvas: &mut Canvas<'_>, logs_area: Rect, logs: &Logs<'_>, w
 fn legend(logs: &Logs<'_>, cell_width: usize, width: usize) -> Text {
     let uncommitted = if width < MIN_WIDTH_FOR_LONG_LEGEND { "not committed" } else { "stored, not committed" };
     let mut items = vec![(Slot::Committed, "committed"), (Slot::Uncommitted, uncommitted), (Slot::Missing, "missing")];
+    if logs.all.iter().any(|log| logs.slot(log, logs.newest) == Slot::Unknown) {
+        items.insert(2, (Slot::Unknown, "unknown"));
+    }
     // A snapshot always includes the first entry of the log.
     if logs.all.iter().any(|log| logs.slot(log, 1) == Slot::Snapshot) {
         items.push((Slot::Snapshot, "snapshot"));

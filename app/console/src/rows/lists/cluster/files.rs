@@ -225,6 +225,15 @@ impl<'a> File<'a> {
         evidence::was_held(self.file_record)
     }
 
+    /// Whether to warn about the file. An unreachable worker is asked to erase an outdated file only when its task's
+    /// turn comes, and one with the current value because its task was replaced, so that request is no guide.
+    pub fn must_be_erased(&self, view: &ClusterView) -> bool {
+        let record = self.file_record;
+        let is_outdated = view.secrets.get(&record.secret_id).is_some_and(|secret| record.version != secret.current);
+        let is_still_wanted = !record.erasure_pending && is_pinned(view, record) || is_being_replaced(view, record);
+        self.state == FileState::MustBeErased || (self.state == FileState::Unknown && is_outdated && !is_still_wanted)
+    }
+
     /// Whether the worker may have the file, even if it was only sent.
     pub fn is_in_memory(&self) -> bool {
         self.state != FileState::Erased

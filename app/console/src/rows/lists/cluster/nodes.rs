@@ -200,7 +200,9 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
     }
 
     let task_count = troubled.count + starting.count + healthy.count;
-    let remark = if task_count == 0 {
+    let remark = if task_count == 0 && members::is_node_unreachable(&model.cluster, node) {
+        warning("unknown")
+    } else if task_count == 0 {
         dim("none")
     } else if troubled.count == 0 {
         Text::default()

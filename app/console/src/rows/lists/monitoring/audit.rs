@@ -300,7 +300,9 @@ fn record_note(model: &Model, record: &AuditRecord) -> String {
     let is_narrow = model.size.width < WIDE;
     let is_changes_view = *model.screen() == ScreenId::Audit(AuditView::People);
     if is_changes_view && let Some(effects) = model.screen_cache.audit.effects.get(&record.sequence) {
-        return if is_narrow { format::count(effects.records.len(), "receipt") } else { effects.text() };
+        // The log does not say what has caused a receipt, only what came before it.
+        let receipts = if is_narrow { format::count(effects.records.len(), "receipt") } else { effects.text() };
+        return format!("then {receipts}");
     }
     if is_narrow || !is_remote(record) {
         return String::new();

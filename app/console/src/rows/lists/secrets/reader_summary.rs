@@ -25,21 +25,21 @@ pub const MAX_CELLS: usize = 4;
 /// Whether any program in a set of tasks has read a secret's file, in any version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reads {
-    /// A program has read it. The value is the time of the latest read.
-    Last(i64),
+    /// A program has read it. Workers report only the time of the first read.
+    First(i64),
     /// The workers are watching all of the files for reads, and no program has read one.
     None,
     Unknown,
 }
 
 impl Reads {
-    /// Determines from the workers' reports whether, and when last, any of the tasks has read the secret.
+    /// Determines from the workers' reports whether, and when first, any of the tasks has read the secret.
     pub fn of(view: &ClusterView, tasks: &[&Task], secret_id: &str) -> Self {
         let all_files = tasks.iter().flat_map(|task| secrets::file_records_of_task(view, task));
         let files: Vec<_> = all_files.filter(|file| file.secret_id == secret_id).collect();
         let read_times = files.iter().filter(|file| file.reading() == Reading::Read).map(|file| file.read_at_ms);
-        if let Some(at_ms) = read_times.max() {
-            return Self::Last(at_ms);
+        if let Some(at_ms) = read_times.min() {
+            return Self::First(at_ms);
         }
         let are_all_watched = !files.is_empty() && files.iter().all(|file| file.reading() == Reading::Watched);
         if are_all_watched { Self::None } else { Self::Unknown }
@@ -57,7 +57,7 @@ pub fn is_revoked(secret: &Secret, number: u32) -> bool {
 }
 
 /// Summarizes the tasks that read one secret file in up to four cells: a symbol per task, the version, the workers, and
-/// the time of the last read. Readers in a Docker Swarm get three cells instead: their number, the oldest version among
+/// the time of the first read. Readers in a Docker Swarm get three cells instead: their number, the oldest version among
 /// them, and their location.
 pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text> {
     let swarm_users: Vec<_> = readers.iter().filter_map(|reader| reader.in_swarm).collect();
@@ -129,7 +129,7 @@ fn workers_text(model: &Model, tasks: &[&Task]) -> Text {
 
 fn last_read_text(model: &Model, secret: &Secret, tasks: &[&Task]) -> Text {
     match Reads::of(&model.cluster, tasks, &secret.id) {
-        Reads::Last(at_ms) => plain(format!("{} ago", time::age(model.now_ms, at_ms))),
+        Reads::First(at_ms) => plain(format!("{} ago", time::age(model.now_ms, at_ms))),
         Reads::None => warning("not read"),
         Reads::Unknown => dim("-"),
     }

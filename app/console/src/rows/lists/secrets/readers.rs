@@ -175,7 +175,7 @@ fn summary_table<'a>(model: &'a Model, secret: &'a Secret, readers: &[Reader<'a>
         Column::new("TASKS"),
         Column::new("HAS"),
         Column::new("WORKERS").optional(3),
-        Column::new("LAST READ").optional(1).requires(|cluster| cluster.tracks_reads),
+        Column::new("FIRST READ").optional(1).requires(|cluster| cluster.tracks_reads),
         Column::new("ON ROTATION").optional(2),
     ];
     // A file is usually named after its secret. Show a column of file names only if some file is not.

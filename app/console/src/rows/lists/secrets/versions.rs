@@ -241,7 +241,7 @@ fn version_phase(model: &Model, secret: &Secret, version: &Version, usage: &Vers
     match version.state() {
         VersionState::Failed => VersionPhase::Failed,
         VersionState::Revoked | VersionState::Destroyed if !usage.erasure.is_complete() => VersionPhase::NotErased,
-        VersionState::Destroyed if managers::may_remain_on(&model.cluster, &secret.id).is_some() => {
+        VersionState::Destroyed if managers::may_remain_on(&model.cluster, &secret.id, version.number).is_some() => {
             VersionPhase::Unknown
         }
         VersionState::Revoked => VersionPhase::Revoked,
@@ -279,9 +279,9 @@ impl<'a> VersionRow<'a> {
             VersionPhase::Pinned => self.pinned_note(is_brief),
             VersionPhase::ToBeErased => self.pending_erasures_note(),
             VersionPhase::NotErased => self.not_erased_note(),
-            VersionPhase::Unknown => {
-                warning(managers::may_remain_on(&self.model.cluster, &self.secret.id).unwrap_or_default())
-            }
+            VersionPhase::Unknown => warning(
+                managers::may_remain_on(&self.model.cluster, &self.secret.id, self.version.number).unwrap_or_default(),
+            ),
             VersionPhase::Arriving | VersionPhase::InUse | VersionPhase::Unused => self.active_note(is_brief),
             VersionPhase::Failed | VersionPhase::Revoked | VersionPhase::Erased | VersionPhase::Kept => {
                 self.retired_note(is_brief)
@@ -300,7 +300,10 @@ impl<'a> VersionRow<'a> {
     }
 
     fn pending_erasures_note(&self) -> Text {
-        let count = self.usage.pending_erasures;
+        // The other files of the version are due too, even if their turn has not come.
+        let files = self.model.cluster.file_records_of_secret(&self.secret.id);
+        let count = files.filter(|file| file.version == self.version.number && secrets::may_be_in_memory(file)).count();
+        let count = count.max(self.usage.pending_erasures);
         if Capabilities::of(&self.model.cluster).confirms_erasures {
             bad(format!("{} not confirmed", format::count(count, "erasure")))
         } else {
@@ -472,7 +475,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 /// Says whether the managers still store the value of a version.
 fn storage_note(model: &Model, secret_id: &str, version: &Version) -> &'static str {
     if !secrets::is_value_stored(&model.cluster, secret_id, version.number) {
-        let is_on_all = managers::may_remain_on(&model.cluster, secret_id).is_none();
+        let is_on_all = managers::may_remain_on(&model.cluster, secret_id, version.number).is_none();
         return if is_on_all { "erased on the managers" } else { "erased on the reachable managers" };
     }
     match Capabilities::of(&model.cluster).backend {

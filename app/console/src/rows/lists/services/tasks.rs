@@ -393,7 +393,7 @@ pub fn rotation_state(view: &ClusterView, rotation: &Rotation) -> Status {
 /// Returns the note for a rotation that changes no task. Tasks that were cut off, or were started later, may
 /// still use the secret.
 pub fn no_tasks_note(rotation: &Rotation) -> &'static str {
-    if rotations::is_running(rotation) { "reaches no task" } else { "reached no task" }
+    if rotations::is_running(rotation) { "reaches no task" } else { "waited for no task" }
 }
 
 /// Lists the running rotations before the others, each newest first. A completed rotation is hidden behind the list's

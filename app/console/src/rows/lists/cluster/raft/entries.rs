@@ -147,6 +147,7 @@ fn entry_cells(model: &Model, logs: &Logs<'_>, index: u64) -> Vec<Cell> {
 fn stored_on_symbols(logs: &Logs<'_>, index: u64) -> Text {
     let symbols = logs.all.iter().map(|log| match logs.slot(log, index) {
         Slot::Missing | Slot::Abandoned => warning(symbol::WAITING),
+        Slot::Unknown => warning(symbol::UNKNOWN),
         Slot::Snapshot | Slot::Committed | Slot::Uncommitted => good(symbol::GOOD),
     });
     symbols.fold(Text::default(), |text, symbol| text + symbol)

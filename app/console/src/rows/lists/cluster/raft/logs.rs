@@ -16,6 +16,8 @@ pub enum Slot {
     /// The entry is from a leader that was replaced before it could commit the entry. The manager will drop it.
     Abandoned,
     Missing,
+    /// It is beyond the last report of an unreachable manager, and there is no leader who knows what was sent to it.
+    Unknown,
 }
 
 /// What is known about one manager's Raft log. If the manager is unreachable, this is based on its last status report.
@@ -106,7 +108,8 @@ impl<'a> Logs<'a> {
     pub fn slot(&self, log: &Log<'_>, index: u64) -> Slot {
         let status = log.manager.status;
         if index > log.last_index().unwrap_or(0) {
-            return Slot::Missing;
+            let is_known = log.manager.is_reachable() || self.inferred_last_index > 0;
+            return if is_known { Slot::Missing } else { Slot::Unknown };
         }
         if status.is_some_and(|status| index < status.first_index) {
             return Slot::Snapshot;
@@ -150,7 +153,8 @@ impl<'a> Logs<'a> {
 
     /// Returns the logs of the managers that have the leader's entry at this index.
     pub fn holders(&self, index: u64) -> impl Iterator<Item = &Log<'a>> {
-        self.all.iter().filter(move |log| !matches!(self.slot(log, index), Slot::Missing | Slot::Abandoned))
+        let is_stored = |slot| matches!(slot, Slot::Snapshot | Slot::Committed | Slot::Uncommitted);
+        self.all.iter().filter(move |log| is_stored(self.slot(log, index)))
     }
 
     /// Whether the entry at `index` is the first of its Raft term. The result is false for the oldest entry in the log.
