@@ -16,6 +16,7 @@ use super::parts::list;
 use super::parts::page::draw_page_title;
 use crate::model::{ListId, Model, ScreenId, group_name};
 use crate::rows::details::Details;
+use crate::rows::lists::cluster::files;
 use crate::rows::lists::services::why::{Chain, chains};
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, to_u16};
@@ -98,7 +99,8 @@ fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> 
     let secret_ids: BTreeSet<&str> = pairs.iter().map(|pair| pair.secret_id.as_str()).collect();
     let services = pairs.iter().filter_map(|pair| model.cluster.services.get(&pair.service_id));
     let names: BTreeSet<&str> = services.map(format::service_name).collect();
-    let files = secret_ids.into_iter().flat_map(|id| model.states.pending_erasures(&model.cluster, id));
+    let files = secret_ids.into_iter().flat_map(|id| files::of_secret(&model.cluster, id));
+    let files = files.filter(|file| file.must_be_erased(&model.cluster)).map(|file| file.file_record);
     let files: Vec<_> = files.filter(|file| names.contains(wardroom_api::service_of(&file.task_name))).collect();
     if files.is_empty() {
         return area;

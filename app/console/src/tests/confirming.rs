@@ -39,7 +39,7 @@ fn a_y_that_comes_before_the_plan_can_be_read_says_that_nothing_was_changed() {
 #[test]
 fn a_y_that_comes_too_early_must_be_pressed_again() {
     let mut play = play(OPEN_SECRET);
-    play.burst(ROTATE).burst("y").shows("there is no plan yet");
+    play.burst(ROTATE).burst("y").shows("the plan was not ready");
     play.plan();
     play.burst("y").shows("read the plan first, then press the key again");
     assert_eq!(play.changes(), 0);

@@ -150,7 +150,7 @@ fn an_unreachable_worker_is_shown_with_the_version_that_it_has_confirmed() {
     play.select("session_seed").shows("session_seed is in 4 files (1 unknown)");
     play.hides("v77");
     play.hides("exited");
-    play.shows("api.4 may still use 2 secrets; 2 files cannot be revoked");
+    play.shows("api.4 may still use 2 secrets; 2 secret files cannot be revoked");
 }
 
 #[test]
@@ -207,8 +207,14 @@ fn a_lost_worker_outdates_an_open_plan_and_is_counted_in_the_grants() {
     let mut play = showing((120, 40), cluster());
     let first_job = play.select("session_seed").keys("r").last_job().0;
     let worker = play.model.cluster.nodes["id-wrk-1"].clone();
-    put(&mut play, Node { state: NodeState::Down.into(), ..worker });
-    assert_ne!(play.last_job().0, first_job);
+    let lost_worker = Node { state: NodeState::Down.into(), ..worker.clone() };
+    put(&mut play, lost_worker.clone());
+    let second_job = play.last_job().0;
+    assert_ne!(second_job, first_job);
+    play.plan();
+    put(&mut play, worker);
+    assert_ne!(play.last_job().0, second_job, "its return outdates the plan too");
+    put(&mut play, lost_worker);
     play.keys("<esc>5]").select("session_seed").shows(" unknown");
 }
 

@@ -107,9 +107,9 @@ fn dispatch(model: &mut Model, msg: Msg) {
             model.effects.push(Effect::Redraw);
         }
         Msg::Feed(event) => {
-            let awaited_before = operation::awaited_changes(model);
+            let basis = operation::PlanBasis::of(model);
             feed::apply(model, *event);
-            if operation::awaited_changes(model) < awaited_before {
+            if operation::PlanBasis::of(model).outdates(basis) {
                 operation::replan(model);
             }
             // For a page with many objects, this check is too slow to run on each event. It then runs on confirmation.

@@ -61,7 +61,7 @@ fn describe_last_known_state(view: &ClusterView, node: &Node) -> String {
 
         let needs_unlock_key = keys::of_manager(view, &node.id).is_some_and(|keys| keys.needs_unlock_key());
         let condition = if needs_unlock_key { "the node is back and unlocked" } else { "the node is back" };
-        parts.push(format!("{} cannot be revoked until {condition}", format::count(held.len(), "file")));
+        parts.push(format!("{} cannot be revoked until {condition}", format::count(held.len(), "secret file")));
     }
     if !sent.is_empty() {
         parts.push(format!("the delivery of {} is not confirmed", format::count(sent.len(), "file")));

@@ -9,7 +9,7 @@ use wardroom_api::{ClusterView, VersionScope};
 use super::subject::StepSubject;
 use super::{PlanLine, Verb};
 use crate::copies::swarm;
-use crate::{Capabilities, format, secrets, sources};
+use crate::{Capabilities, evidence, format, secrets, sources};
 
 /// If there are more workers or secrets than this, a line counts them instead of naming them.
 const MAX_NAMES: usize = 3;
@@ -114,21 +114,27 @@ fn condense_erased_files(plan: &mut Plan, revoked: &[RevokedVersions<'_>], view:
         return None;
     }
 
-    let mut files = 0;
+    let (mut files, mut later_files) = (0_usize, 0_usize);
     for revocation in revoked {
-        files += view
-            .file_records_of_secret(&revocation.secret.id)
-            .filter(|file| secrets::may_be_in_memory(file) && revocation.version.includes(file.version))
-            .filter(|file| hostnames.contains(view.hostname(&file.node_id)))
-            .count();
+        let records = view.file_records_of_secret(&revocation.secret.id);
+        for file in records.filter(|file| secrets::may_be_in_memory(file) && revocation.version.includes(file.version))
+        {
+            if hostnames.contains(view.hostname(&file.node_id)) {
+                files += 1;
+            } else if evidence::was_held(file) {
+                later_files += 1;
+            }
+        }
     }
+    let later =
+        if later_files > 0 { format!("; {} more only later", format::number(later_files)) } else { String::new() };
     let workers = match hostnames.len() {
         ..=MAX_NAMES => Vec::from_iter(hostnames).join(", "),
         count => format::count(count, "worker"),
     };
     Some(PlanLine {
         file_count: files,
-        ..PlanLine::new(Verb::Erases, format::count(files, "file"), format!("on {workers}"))
+        ..PlanLine::new(Verb::Erases, format::count(files, "file"), format!("on {workers}{later}"))
     })
 }
 

@@ -75,7 +75,7 @@ fn describe_grant(model: &Model, service: &Service, secret: &Secret) -> Vec<Text
         let verified_count = grants::count_verified_tasks(view, &tasks, grant, version);
         let place = format!("in {verified_count} of {}", format::count(tasks.len(), "task"));
         if tasks.iter().any(|task| is_state_unknown(model, task)) {
-            warning(format!("v{version} was last seen {place}"))
+            warning(format!("v{version} was confirmed {place}"))
         } else {
             let text = format!("v{version} is {place}");
             if verified_count < tasks.len() { warning(text) } else { plain(text) }

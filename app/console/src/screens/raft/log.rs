@@ -248,7 +248,8 @@ fn remarks(model: &Model, logs: &Logs<'_>, log: &Log<'_>) -> Vec<Text> {
         let term = logs.term_in_log(log, last_index).unwrap_or_default();
         remarks.push(bad(format!("{} of term {term} never committed", entry_count(abandoned_count as u64))));
     } else if missing_count >= LAG_WARNING_ENTRIES || (missing_count > 0 && !manager.is_reachable()) {
-        remarks.push(warning(format!("{} behind", entry_count(missing_count))));
+        let bound = if logs.slot(log, logs.committed) == Slot::Unknown { "up to " } else { "" };
+        remarks.push(warning(format!("{bound}{} behind", entry_count(missing_count))));
     }
     if manager.unreachable_reason.is_some() {
         remarks.push(dim(match manager.status {

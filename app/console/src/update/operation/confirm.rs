@@ -84,7 +84,7 @@ fn refusal_reason(state: &OperationPage, is_read_only: bool, now_ms: i64) -> Opt
     }
 
     let Some(page_plan) = state.current_plan() else {
-        return Some("there is no plan yet; once it is shown, press the key again".to_owned());
+        return Some("the plan was not ready; check it and press the key again".to_owned());
     };
     if state.is_refused() {
         return Some("this command cannot run now; see the reason below".to_owned());

@@ -11,7 +11,7 @@ mod plan;
 mod result;
 
 pub use confirm::run_unconfirmed;
-pub use plan::{awaited_changes, reload_if_subject_changed, replan};
+pub use plan::{PlanBasis, reload_if_subject_changed, replan};
 pub use result::{on_job_finished, show_quorum_recovery};
 
 use crate::effect::{Effect, RequestId};

@@ -167,23 +167,35 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
     true
 }
 
-/// Counts what the open plan depends on: reachable nodes, and for a rotation also unfinished updates and rotations, and
-/// files that nobody has read. The plan is outdated once there are fewer.
-pub fn awaited_changes(model: &Model) -> usize {
-    let view = &model.cluster;
-    let state = model.operation.as_ref().filter(|state| state.running_job.is_none());
-    let Some(plan) = state.and_then(|state| state.plan.as_ref()) else { return 0 };
-    let reachable =
-        view.nodes.values().filter(|node| !node.runner && !members::is_node_unreachable(view, node)).count();
-    let rotated = plan.plan.rotated.as_ref().map_or_default(|rotated| rotated.secret_ids.as_slice());
-    let [secret_id] = rotated else { return reachable };
-    let updates = view.services_granted(secret_id).filter_map(|service| service.update_status.as_ref());
-    reachable
-        + updates
+/// What the open plan depends on besides its objects.
+#[derive(Clone, Copy, Default)]
+pub struct PlanBasis {
+    reachable_nodes: usize,
+    /// For a rotation: unfinished updates and rotations, and files that nobody has read.
+    awaited_changes: usize,
+}
+
+impl PlanBasis {
+    pub fn of(model: &Model) -> Self {
+        let view = &model.cluster;
+        let state = model.operation.as_ref().filter(|state| state.running_job.is_none());
+        let Some(plan) = state.and_then(|state| state.plan.as_ref()) else { return Self::default() };
+        let reachable_nodes =
+            view.nodes.values().filter(|node| !node.runner && !members::is_node_unreachable(view, node)).count();
+        let rotated = plan.plan.rotated.as_ref().map_or_default(|rotated| rotated.secret_ids.as_slice());
+        let [secret_id] = rotated else { return Self { reachable_nodes, awaited_changes: 0 } };
+        let updates = view.services_granted(secret_id).filter_map(|service| service.update_status.as_ref());
+        let awaited_changes = updates
             .filter(|update| matches!(update.state(), UpdateState::Updating | UpdateState::RollbackStarted))
             .count()
-        + usize::from(view.rotation_of_secret(secret_id).is_some_and(rotations::is_running))
-        + view.file_records_of_secret(secret_id).filter(|file| file.reading() == Reading::Watched).count()
+            + usize::from(view.rotation_of_secret(secret_id).is_some_and(rotations::is_running))
+            + view.file_records_of_secret(secret_id).filter(|file| file.reading() == Reading::Watched).count();
+        Self { reachable_nodes, awaited_changes }
+    }
+
+    pub fn outdates(self, earlier: Self) -> bool {
+        self.reachable_nodes != earlier.reachable_nodes || self.awaited_changes < earlier.awaited_changes
+    }
 }
 
 /// Builds the page again with current data, the same way that it was first opened.

@@ -1,6 +1,7 @@
 //! Summarizes in one row the tasks of a service or a stack that receive a secret. This is for screens that have no
 //! space for a row per task.
 
+use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
 use wardroom_api::ClusterView;
@@ -25,7 +26,7 @@ pub const MAX_CELLS: usize = 4;
 /// Whether any program in a set of tasks has read a secret's file, in any version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reads {
-    /// A program has read it. Workers report only the time of the first read.
+    /// A program has read it. Workers report only the first read of each version, and this is that of the newest.
     First(i64),
     /// The workers are watching all of the files for reads, and no program has read one.
     None,
@@ -37,9 +38,9 @@ impl Reads {
     pub fn of(view: &ClusterView, tasks: &[&Task], secret_id: &str) -> Self {
         let all_files = tasks.iter().flat_map(|task| secrets::file_records_of_task(view, task));
         let files: Vec<_> = all_files.filter(|file| file.secret_id == secret_id).collect();
-        let read_times = files.iter().filter(|file| file.reading() == Reading::Read).map(|file| file.read_at_ms);
-        if let Some(at_ms) = read_times.min() {
-            return Self::First(at_ms);
+        let read_files = files.iter().filter(|file| file.reading() == Reading::Read);
+        if let Some(file) = read_files.max_by_key(|file| (file.version, Reverse(file.read_at_ms))) {
+            return Self::First(file.read_at_ms);
         }
         let are_all_watched = !files.is_empty() && files.iter().all(|file| file.reading() == Reading::Watched);
         if are_all_watched { Self::None } else { Self::Unknown }
@@ -83,11 +84,14 @@ pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text
     vec![
         dots(&groups, TASK_DOTS_MAX),
         match Vec::from_iter(versions)[..] {
+            [version] if unknown_count > 0 && version > 0 && !is_revoked(secret, version) => {
+                warning(format!("v{version}, {} unknown", format::number(unknown_count)))
+            }
             [version] => version_text(secret, version, verified_count, tasks.len()),
             ref several => plain(secrets::version_names(several.iter().copied())),
         },
         workers_text(model, &tasks),
-        last_read_text(model, secret, &tasks),
+        first_read_text(model, secret, &tasks),
     ]
 }
 
@@ -127,7 +131,7 @@ fn workers_text(model: &Model, tasks: &[&Task]) -> Text {
     plain(names.join(", "))
 }
 
-fn last_read_text(model: &Model, secret: &Secret, tasks: &[&Task]) -> Text {
+fn first_read_text(model: &Model, secret: &Secret, tasks: &[&Task]) -> Text {
     match Reads::of(&model.cluster, tasks, &secret.id) {
         Reads::First(at_ms) => plain(format!("{} ago", time::age(model.now_ms, at_ms))),
         Reads::None => warning("not read"),

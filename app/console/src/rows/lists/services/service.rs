@@ -124,8 +124,9 @@ pub fn files_heading<'a>(mut grants: impl Iterator<Item = (&'a Service, &'a Gran
 }
 
 pub fn status_text(model: &Model, service: &Service, status: &ServiceStatus) -> Text {
-    // The status rests on the workers' last reports until the leader marks them as down.
-    if status.failure().is_none() && members::cut_off_tasks(&model.cluster, &service.id).next().is_some() {
+    // A task that counts as missing may well be running on its silent worker.
+    let is_about_update = matches!(status, ServiceStatus::Paused(_) | ServiceStatus::RolledBack(_));
+    if !is_about_update && members::cut_off_tasks(&model.cluster, &service.id).next().is_some() {
         return Status::new(symbol::UNKNOWN, Tone::Warning, "unknown").text();
     }
     let needs_worker = matches!(status, ServiceStatus::Waiting(_) | ServiceStatus::Failed(_));
@@ -524,7 +525,9 @@ fn in_memory_cell(model: &Model, service: &Service, grant: &Grant) -> Cell {
     let text = if has_no_value {
         bad(symbol::BAD) + plain(" revoked")
     } else if tasks.iter().any(|task| tasks::is_state_unknown(model, task)) {
-        warning(symbol::UNKNOWN) + plain(format!(" last seen {summary}{pinned}"))
+        let seen =
+            if verified_count == 0 { format!("v{version} not confirmed") } else { format!("last seen {summary}") };
+        warning(symbol::UNKNOWN) + plain(format!(" {seen}{pinned}"))
     } else if verified_count == tasks.len() && verified_count > 0 {
         good(symbol::GOOD) + plain(format!(" {summary}{pinned}"))
     } else {

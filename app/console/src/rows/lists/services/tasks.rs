@@ -438,17 +438,18 @@ pub fn rotations_table(model: &Model) -> Table<'_> {
 
 /// Draws a bar that shows how many of the rotation's tasks have the new version.
 fn updated_tasks_cell(view: &ClusterView, rotation: &Rotation) -> Cell {
-    let count = rotations::task_counts(rotation);
-    if count.tasks == 0 {
+    let rotations::Progress { done, watched, tasks } = rotations::progress(view, rotation);
+    let delivered = done + watched;
+    if tasks == 0 {
         return dim(no_tasks_note(rotation)).into();
     }
-    let bar = bar(count.verified, count.tasks, BAR_WIDTH, rotation_state(view, rotation).tone);
-    let numbers = plain(format!("{} of {}", count.verified, format::count(count.tasks, "task")));
+    let bar = bar(delivered, tasks, BAR_WIDTH, rotation_state(view, rotation).tone);
+    let numbers = plain(format!("{delivered} of {}", format::count(tasks, "task")));
     let text = match rotations::unreached_tasks(view, rotation, None) {
         0 => bar + "  ".into() + numbers,
         unreached => numbers + warning(format!(", {} unreachable", format::number(unreached))),
     };
-    text.by_number(count.verified)
+    text.by_number(delivered)
 }
 
 /// Selects the task whose id is the row's key, and the service of that task.
