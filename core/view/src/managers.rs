@@ -1,7 +1,5 @@
 //! Determines which manager is the leader, which are unreachable or lag behind, and whether they have a quorum.
 
-use std::collections::BTreeMap;
-
 use wardroom_api::v1::{Election, ManagerStatus, Node, Role, Secret, StatusResponse};
 use wardroom_api::{ClusterView, RaftRole};
 
@@ -151,23 +149,41 @@ pub fn is_learner(view: &ClusterView, node: &Node) -> bool {
     leader.node_id != node.id && !is_follower
 }
 
-/// Merges the elections that the managers have seen into one list, oldest first.
+/// Reports of one term's leader that are less than this far apart are about the same event.
+const SAME_ELECTION_MS: u64 = 3_000;
+
+/// Merges the elections that the managers have seen into one list, oldest first. A term occurs again if its leader has
+/// resumed it after an outage in which nobody else could be elected.
 pub fn elections(view: &ClusterView) -> Vec<Election> {
-    let mut by_term: BTreeMap<u64, Election> = BTreeMap::new();
+    let is_same = |a: &Election, b: &Election| a.term == b.term && a.at_ms.abs_diff(b.at_ms) < SAME_ELECTION_MS;
+    let seen_by_winner =
+        |election: &Election| view.managers.get(&election.leader).map_or_default(|status| status.elections.as_slice());
+    let mut reports = Vec::new();
     for status in view.managers.values() {
-        for election in &status.elections {
-            let merged = by_term.entry(election.term).or_insert_with(|| Election { gap_ms: 0, ..election.clone() });
-            // A manager that restarted reports its restart as the start of the current term. So the earliest time that
-            // any manager reports is the real one.
-            merged.at_ms = merged.at_ms.min(election.at_ms);
-            // Each manager measures a different time without a leader. Using only the winner's keeps the figure from
-            // changing as managers come and go.
-            if election.leader == status.node_id {
-                merged.gap_ms = election.gap_ms;
-            }
+        for same_term in status.elections.chunk_by(|a, b| a.term == b.term) {
+            reports.extend(same_term.iter().enumerate().map(|(index, report)| (report, index > 0)));
         }
     }
-    by_term.into_values().collect()
+    reports.sort_by_key(|(report, _)| (report.term, report.at_ms));
+
+    let mut merged: Vec<Election> = Vec::new();
+    for (report, is_repeated) in reports {
+        let own_reports = seen_by_winner(report);
+        let own_report = own_reports.iter().find(|own| is_same(own, report));
+        // A manager also reports a term when it has restarted or was cut off, while the leader has noticed nothing.
+        let has_winner_restarted = own_reports.first().is_some_and(|own| own.at_ms > report.at_ms);
+        let has_resumed = is_repeated && (own_report.is_some() || has_winner_restarted);
+        match merged.last() {
+            Some(last) if last.term == report.term && (!has_resumed || is_same(last, report)) => {}
+            // Each manager measures a different time without a leader. Preferring the winner's keeps the figure from
+            // changing as managers come and go. But a winner that has restarted cannot know it.
+            _ => merged.push(Election {
+                gap_ms: own_report.filter(|_| !is_repeated).unwrap_or(report).gap_ms,
+                ..report.clone()
+            }),
+        }
+    }
+    merged
 }
 
 /// Counts the voting managers by their state, to decide whether they have a quorum.
@@ -268,6 +284,14 @@ mod tests {
         assert_eq!(elections(&view), [election(2, 100, 0), election(3, 500, 0)]);
         view.managers.extend([status("a", vec![election(3, 499, 4)])]);
         assert_eq!(elections(&view)[1].gap_ms, 4, "the winner has measured it");
+
+        // First b alone was cut off. Then a was down, and nobody could replace it.
+        let seen_by_b = vec![election(3, 500, 6), election(3, 20_000, 900)];
+        view.managers.extend([status("b", seen_by_b)]);
+        assert_eq!(elections(&view), [election(3, 499, 4)]);
+        let seen_by_b = vec![election(3, 500, 6), election(3, 60_100, 39_000)];
+        view.managers.extend([status("a", vec![election(3, 60_000, 0)]), status("b", seen_by_b.clone())]);
+        assert_eq!(elections(&view), seen_by_b);
     }
 
     #[test]

@@ -168,7 +168,7 @@ impl<'a> Timeline<'a> {
     fn unreachable_from_x(&self, manager: &Manager<'_>) -> u16 {
         if let Some(status) = manager.status
             && status.raft_role() == Some(RaftRole::Leader)
-            && let Some(term) = self.terms.iter().find(|term| term.term == status.term)
+            && let Some(term) = self.terms.iter().rfind(|term| term.term == status.term)
         {
             return self.x_at(term.until_ms.unwrap_or(self.now_ms));
         }
@@ -250,6 +250,7 @@ fn describe_election(model: &Model, term: &LeaderTerm, previous_term: Option<&Le
     let view = &model.cluster;
     let event = match previous_term {
         None => "was elected".to_owned(),
+        Some(previous) if previous.term == term.term => "resumed after an outage".to_owned(),
         Some(previous) if previous.leader == term.leader => "was elected again".to_owned(),
         Some(previous) if term.cause == Some(TermCause::LeaderLost) => {
             format!("was elected after {} became unreachable", view.hostname(&previous.leader))
