@@ -106,6 +106,9 @@ impl AuditIndex {
         // This map borrows its keys, so that each actor's name is copied only once, at the end.
         let mut last_by_actor: HashMap<&str, u64> = HashMap::new();
         let mut latest_changes = LatestChanges::new();
+        // Unlike those, these are kept when a node goes down.
+        let mut earlier_changes = LatestChanges::new();
+        let mut delivered_at = HashMap::new();
         let mut counted_receipts = HashSet::new();
         let mut previous_record = None;
 
@@ -120,9 +123,20 @@ impl AuditIndex {
             if let Some(receipt) = record.receipt()
                 && !receipt.has_failed
             {
-                if let Some(cause) = find_cause(&latest_changes, &receipt, record.at_ms) {
+                let file = (receipt.secret, receipt.version, receipt.task, receipt.hostname);
+                let mut cause = find_cause(&latest_changes, &receipt, record.at_ms);
+                if receipt.kind == ReceiptKind::Delivery {
+                    delivered_at.insert(file, record.sequence);
+                } else if receipt.kind == ReceiptKind::Erasure
+                    && let Some(change) = earlier_changes.get(&("secret", receipt.secret))
+                    && delivered_at.get(&file).is_none_or(|sequence| *sequence < change.sequence)
+                {
+                    // A worker that was cut off erases a replaced or revoked file whenever it is back.
+                    cause = cause.max(Some(change.sequence));
+                }
+                if let Some(cause) = cause {
                     // A receipt that repeats, or that undoes the change's delivery, comes from a later restart.
-                    let key = |kind| (cause, discriminant(&kind), receipt.secret, receipt.version, receipt.task);
+                    let key = |kind| (cause, discriminant(&kind), file);
                     let is_undone =
                         receipt.kind == ReceiptKind::Erasure && counted_receipts.contains(&key(ReceiptKind::Delivery));
                     if !is_undone && counted_receipts.insert(key(receipt.kind)) {
@@ -133,6 +147,7 @@ impl AuditIndex {
                 *index.records_per_day.entry(time::start_of_day(record.at_ms)).or_default() += 1;
                 if let Some(object) = changed_object(record) {
                     latest_changes.insert(object, record);
+                    earlier_changes.insert(object, record);
                 } else if matches!(record.event(), Some(Event::NodeState { to: "down", .. })) {
                     // The node's tasks move, which no earlier change has caused.
                     latest_changes.clear();
@@ -222,6 +237,17 @@ pub(crate) mod tests {
             (2, receipt(Delivery, "db", 2, "w2", "api.1")),
         ]);
         assert_eq!(AuditIndex::build(records.iter()).effects[&1].text(), "1 delivery");
+    }
+
+    #[test]
+    fn an_erasure_after_an_outage_belongs_to_the_revocation() {
+        let records = records(&[
+            (0, receipt(Delivery, "db", 1, "w1", "web.1")),
+            (1, change("secret.revoke", "db")),
+            (2, Event::NodeState { hostname: "w1", from: "ready", to: "down", reason: "" }.into()),
+            (60, receipt(Erasure, "db", 1, "w1", "web.1")),
+        ]);
+        assert_eq!(AuditIndex::build(records.iter()).effects[&2].text(), "1 erasure");
     }
 
     #[test]
