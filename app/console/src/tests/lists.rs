@@ -222,9 +222,9 @@ fn a_broken_chain_leads_to_its_fix() {
     play.recount();
     play.shows("batch.1 fails at the assignment step");
     play.keys("c");
-    assert!(matches!(play.effects.last(), Some(Effect::Copy(copied)) if copied == "wardroom node rm id-wrk-2"));
+    assert!(matches!(play.effects.last(), Some(Effect::Copy(copied)) if copied == "wardroom node ls"));
     play.keys("f");
-    assert!(play.model.operation.is_some(), "{}", play.screen());
+    assert_eq!(*play.model.screen(), ScreenId::Nodes);
     assert_eq!(play.changes(), 0);
 }
 

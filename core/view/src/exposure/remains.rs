@@ -37,7 +37,9 @@ pub fn after_revocation(
             _ => "have",
         };
         let has_other_value = secret.current != 0 && !version.includes(secret.current);
-        let action = action_for_host_programs(has_other_value);
+        // A new task would wait for a value while its service keeps the grant.
+        let can_restart = version == VersionScope::All && files.iter().all(|file| can_restart_readers(view, file));
+        let action = if can_restart { "restart" } else { action_for_host_programs(has_other_value) };
         remainders.push(Remainder {
             what: format!("{} {verb} read it", format::count(task_ids.len(), "running program")),
             advice: format!("{action} {} afterwards", list_or_count(services, "service")),

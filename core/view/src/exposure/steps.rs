@@ -304,7 +304,8 @@ fn restart_readers_step(view: &ClusterView, secret: &Secret, leak: &Exposure) ->
     } else if let Some(service) = services.first() {
         step.command = format!("wardroom service update --force {service}");
         if let Some(file) = files.iter().find(|file| grants::has_lost_grant(view, file)) {
-            step.detail = format!("{}; grant a new secret first, because {}", step.detail, wardroom_api::WITHOUT_FILE);
+            step.detail =
+                format!("{}; if they need a secret, first grant one: {}", step.detail, wardroom_api::WITHOUT_FILE);
             step.command = grants::replacement_command(wardroom_api::service_of(&file.task_name), &file.target);
         } else if files.iter().any(|file| copies::reads::has_ignored_signal(view, file)) {
             step.detail = format!("{}; {}", step.detail, copies::reads::CHECK_BEFORE_RESTART);

@@ -140,8 +140,8 @@ fn node_problem_link(view: &ClusterView, task: &v1::Task) -> Option<Link> {
                 ("remove the node", format!("wardroom node rm {}", node.id))
             };
             Link::failed(Step::Assignment, format!("{name} is on {host}, which is down"))
-                .with_advice(format!("start the daemon on {host}, or {goal}: {command}"))
-                .with_command(command)
+                .with_advice(format!("start the daemon on {host}; if it is lost for good, {goal}: {command}"))
+                .with_command(LIST_NODES)
         }
         _ => Link::waiting(Step::Assignment, format!("{name} is on {host}, which is not connected"))
             .with_command(LIST_NODES),
