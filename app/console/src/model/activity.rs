@@ -33,7 +33,7 @@ pub enum Event {
 impl Event {
     pub fn label(self) -> &'static str {
         match self {
-            Self::Restart => "restarts",
+            Self::Restart => "replaced",
             Self::Read => "reads",
         }
     }

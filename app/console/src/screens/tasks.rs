@@ -70,7 +70,7 @@ pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &T
 
     let worker = if task.node_id.is_empty() { dim("no worker yet") } else { strong(view.hostname(&task.node_id)) };
     if task.files.is_empty() {
-        canvas.lines(free_area, [worker + dim("   no secret is granted to it now")]);
+        canvas.lines(free_area, [worker + dim("   no secret file is assigned to it")]);
         return below(free_area, 1 + BLANK_LINE);
     }
     let files = task.files.iter().map(|file| file_cells(model, task, file));

@@ -64,7 +64,7 @@ fn describe_last_known_state(view: &ClusterView, node: &Node) -> String {
         parts.push(format!("{} cannot be revoked until {condition}", format::count(held.len(), "secret file")));
     }
     if !sent.is_empty() {
-        parts.push(format!("the delivery of {} is not confirmed", format::count(sent.len(), "file")));
+        parts.push(format!("the delivery of {} is not confirmed", format::count(sent.len(), "secret file")));
     }
     if !node.message.is_empty() {
         parts.push(node.message.clone());

@@ -125,7 +125,7 @@ fn draw_worker(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) 
     let max_erasure_rows = if active_tasks.is_empty() { inner.height } else { inner.height / 2 };
     let mut rows = pending_erasure_rows(model, node, max_erasure_rows.into());
     if active_tasks.is_empty() && rows.is_empty() {
-        canvas.lines(inner, [dim("no tasks")]);
+        canvas.lines(inner, [nodes::no_tasks_note(model, node)]);
         return;
     }
     rows.extend(task_rows(model, active_tasks, below(inner, to_u16(rows.len()))));

@@ -113,7 +113,7 @@ pub fn draw(
     let tasks_area = first_lines(inner, inner.height - SUMMARY_HEIGHT);
     let mut tasks = tasks_on(context.model, &node.id, context.selected_secret_files.as_ref());
     let mut last_line = summary(context, node, width);
-    let mut empty_message = dim("no tasks");
+    let mut empty_message = crate::rows::lists::cluster::nodes::no_tasks_note(context.model, node);
 
     // A small card lists only the tasks that have the selected secret or are in an unusual state. But if the focus is
     // on this worker, all tasks are listed, so that the user can select any of them. An unreachable worker also lists

@@ -183,6 +183,11 @@ pub fn services_by_redundancy<'a>(model: &'a Model, node: &Node) -> (Vec<&'a Ser
 }
 
 /// Draws a symbol for each active task on the node, with a note if some of them have a problem.
+/// What to say of a node without an active task. Those of an unreachable node are given up, but may still run.
+pub fn no_tasks_note(model: &Model, node: &Node) -> Text {
+    dim(if members::is_node_unreachable(&model.cluster, node) { "its tasks are unknown" } else { "no tasks" })
+}
+
 fn tasks_cell(model: &Model, node: &Node) -> Cell {
     if !node.runs_tasks {
         return Text::default().into();
