@@ -42,7 +42,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
         return;
     }
 
-    let area = draw_page_title(canvas, area, "Secrets", &title, Text::default());
+    let note = model.leadership.gone_since_ms.map_or_default(|_| warning("last known state: there is no leader"));
+    let area = draw_page_title(canvas, area, "Secrets", &title, note);
     if let Some(exposure) = &model.screen_cache.exposure {
         draw_leak(canvas, area, model, exposure);
     } else if let OlderRecords::Failed(cause) = &model.older_records {

@@ -135,6 +135,11 @@ impl AuditIndex {
                     cause = cause.max(Some(change.sequence));
                 }
                 if let Some(cause) = cause {
+                    // A later change has reached the service, and explains its next restarts better.
+                    let service = ("service", service_of(receipt.task));
+                    if latest_changes.get(&service).is_some_and(|change| change.sequence < cause) {
+                        latest_changes.remove(&service);
+                    }
                     // A receipt that repeats, or that undoes the change's delivery, comes from a later restart.
                     let key = |kind| (cause, discriminant(&kind), file);
                     let is_undone =
@@ -264,7 +269,7 @@ pub(crate) mod tests {
             (60, receipt(Delivery, "db", 2, "w2", "web.1")),
         ]);
         let index = AuditIndex::build(records.iter());
-        assert_eq!((&index.effects[&1].records, index.effects[&1].text().as_str()), (&vec![2, 6], "2 deliveries"));
+        assert_eq!((&index.effects[&1].records, index.effects[&1].text().as_str()), (&vec![2], "1 delivery"));
         assert_eq!(index.effects[&3].text(), "1 delivery, 1 read, 1 erasure");
         assert_eq!(index.effects.len(), 2);
         assert_eq!(index.records_per_day, [(0, 3)].into());

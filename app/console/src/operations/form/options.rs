@@ -138,8 +138,8 @@ impl Options {
         }
     }
 
-    /// Lists only the items that contain `filter`, and highlights the best of them: one that equals it, or else starts
-    /// with it. Returns false, and changes nothing, if there is no such item.
+    /// Lists only the items that contain `filter`, and highlights the best of them: one that equals it, or else one
+    /// that is not granted yet and starts with it. Returns false, and changes nothing, if there is no such item.
     fn set_filter(&mut self, filter: String) -> bool {
         let mut label = String::new();
         let mut matches = Vec::new();
@@ -149,7 +149,7 @@ impl Options {
             label.make_ascii_lowercase();
             if label.contains(&filter) {
                 matches.push(index);
-                let rank = (label != filter, !label.starts_with(&filter), index);
+                let rank = (label != filter, item.is_granted, !label.starts_with(&filter), index);
                 best = Some(best.unwrap_or(rank).min(rank));
             }
         }
@@ -180,6 +180,13 @@ mod tests {
         let options = typed(None, "mailxy");
         assert!(options.has_no_match() && options.filter == "mail");
         assert!(!typed(None, "mailxy<bksp><bksp>").has_no_match());
+    }
+
+    #[test]
+    fn a_filter_passes_over_what_is_granted() {
+        let mut options = Options::new(vec![Item { is_granted: true, ..Item::new("pay_api") }, Item::new("shop_api")]);
+        options.set_filter("api".to_owned());
+        assert_eq!(options.cursor, 1);
     }
 
     #[test]

@@ -43,8 +43,10 @@ fn latest_events(model: &Model, max_count: usize) -> Vec<Event<'_>> {
         let actor = history::actor_name(view, &run[0].actor);
         events.push(Event { at_ms: run[0].at_ms, actor, description: describe_run(model, &run) });
     }
+    let mut previous_term = None;
     for term in history::leader_terms(view) {
-        let text = format!(" {} was elected for term {}", view.hostname(&term.leader), term.term);
+        let verb = if previous_term.replace(term.term) == Some(term.term) { "resumed" } else { "was elected for" };
+        let text = format!(" {} {verb} term {}", view.hostname(&term.leader), term.term);
         events.push(Event { at_ms: term.from_ms, actor: "cluster", description: accent(symbol::LEADER) + plain(text) });
     }
     for RepeatedFailure { newest, times } in model.activity.grouped_failures() {

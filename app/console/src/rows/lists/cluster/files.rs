@@ -381,6 +381,9 @@ pub fn describe_counts(counts: FileCounts) -> String {
             parts.push(format!("{} {}", format::number(count), evidence.text()));
         }
     }
+    if counts.unanswered > 0 {
+        parts.push(format!("{} only assigned", format::number(counts.unanswered)));
+    }
     parts.join(", ")
 }
 
