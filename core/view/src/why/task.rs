@@ -140,7 +140,9 @@ fn node_problem_link(view: &ClusterView, task: &v1::Task) -> Option<Link> {
                 ("remove the node", format!("wardroom node rm {}", node.id))
             };
             Link::failed(Step::Assignment, format!("{name} is on {host}, which is down"))
-                .with_advice(format!("start the daemon on {host}; if it is lost for good, {goal}: {command}"))
+                .with_advice(format!(
+                    "start the daemon on {host}, and check {LIST_NODES}; if it is lost, {goal}: {command}"
+                ))
                 .with_command(LIST_NODES)
         }
         _ => Link::waiting(Step::Assignment, format!("{name} is on {host}, which is not connected"))
