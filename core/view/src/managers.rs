@@ -101,9 +101,10 @@ fn unreachable_without_entry(view: &ClusterView, index: u64) -> Vec<String> {
 /// Says which managers may have missed the destruction of a secret's version, as `may still be on manager-3`.
 pub fn may_remain_on(view: &ClusterView, secret_id: &str, version: u32) -> Option<String> {
     let secret = view.secrets.get(secret_id)?;
-    // A version records only when it was destroyed. The entry of any later audit record comes after that.
+    // A version records only when it was destroyed. Clocks can jump, so go back only as far as all records are later.
     let destroyed_at_ms = secret.version(version).map_or(i64::MAX, |version| version.state_since_ms);
-    let later_record = view.audit.values().find(|record| record.at_ms > destroyed_at_ms && record.index > 0);
+    let later_record =
+        view.audit.values().rev().take_while(|record| record.at_ms > destroyed_at_ms && record.index > 0).last();
     let index = later_record.map_or(u64::MAX, |record| record.index).min(secret.version_index);
     let behind = unreachable_without_entry(view, index);
     (!behind.is_empty()).then(|| format!("may still be on {}", behind.join(", ")))

@@ -94,8 +94,8 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
     let files_height = Height::between(table_height(4), list::height_within(model, ListId::NodeFiles, area));
     let tasks_height = Height::between(table_height(2), list::full_height(model, ListId::NodeTasks));
     let [files_area, tasks_area] = split_by_heights(area, [files_height, tasks_height]);
-    let note = dim(describe_counts(model.states.files_of_node(id)));
-    list::draw(canvas, files_area, model, ListId::NodeFiles, "Secrets", note);
+    let counts = dim(describe_counts(model.states.files_of_node(id)));
+    list::draw(canvas, files_area, model, ListId::NodeFiles, "Secrets", counts);
     list::draw(canvas, tasks_area, model, ListId::NodeTasks, "Tasks", Text::default());
     tasks::draw_activity(canvas, from_line(area, tasks_area.bottom() + BLANK_LINE), model, id);
 }

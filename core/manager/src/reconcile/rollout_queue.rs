@@ -8,8 +8,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use wardroom_api::MissingFile;
-use wardroom_api::RotationMessage;
+use wardroom_api::{MissingFile, RotationMessage};
 use wardroom_state::State;
 use wardroom_state::model::ids::{RotationId, SecretId};
 use wardroom_state::model::rotation::{Rotation, RotationPhase};

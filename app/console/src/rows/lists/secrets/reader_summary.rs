@@ -58,8 +58,8 @@ pub fn is_revoked(secret: &Secret, number: u32) -> bool {
 }
 
 /// Summarizes the tasks that read one secret file in up to four cells: a symbol per task, the version, the workers, and
-/// the time of the first read. Readers in a Docker Swarm get three cells instead: their number, the oldest version among
-/// them, and their location.
+/// the time of the first read. Readers in a Docker Swarm get three cells instead: their number, the oldest version
+/// among them, and their location.
 pub fn cells(model: &Model, secret: &Secret, readers: &[Reader<'_>]) -> Vec<Text> {
     let swarm_users: Vec<_> = readers.iter().filter_map(|reader| reader.in_swarm).collect();
     if let Some(oldest) = swarm_users.iter().min_by_key(|user| user.file_record.version) {
