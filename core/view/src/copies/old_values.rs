@@ -213,7 +213,11 @@ fn service_obstacle(
     }
 
     let tasks: Vec<&Task> = view.tasks_of_service(&service.id).collect();
-    if service_status::current_failure_reason(view, service, &tasks, now_ms).is_some() {
+    // A rotation does not wait for tasks that have no node, or are cut off.
+    let is_skipped = |task: &&Task| task.node_id.is_empty() || members::is_task_unreachable(view, task);
+    let active: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
+    let is_awaited = active.is_empty() || !active.iter().all(is_skipped);
+    if is_awaited && service_status::current_failure_reason(view, service, &tasks, now_ms).is_some() {
         return Some(Obstacle::FailingService(name.to_owned()));
     }
     if service_status::is_update_paused(service) {
@@ -304,6 +308,15 @@ mod tests {
         assert!(back[0].1.contains("services use v1 again"), "{back:?}");
         assert_eq!(back[0].2, "wardroom secret rotate --erase-old db");
         assert_eq!(findings_about_db(&view(RotationPhase::Failed, VersionState::Destroyed), NOW), []);
+    }
+
+    #[test]
+    fn a_service_whose_tasks_have_no_node_keeps_no_old_value() {
+        let mut view = view(RotationPhase::Done, VersionState::Superseded);
+        let task = Task { desired: TaskState::Running.into(), ..testing::task("t", "s", "") };
+        view.tasks = [("t".to_owned(), Task { state: TaskState::Pending.into(), ..task })].into();
+        let secret = view.secret_named("db").unwrap();
+        assert_eq!(obstacles(&view, secret, 1, NOW + 10 * ERASURE_GRACE_MS), []);
     }
 
     #[test]
