@@ -16,7 +16,7 @@ use crate::model::activity::Event;
 use crate::model::{ListId, Model};
 use crate::rows::lists::monitoring::audit;
 use crate::rows::lists::services::tasks::{
-    TimeLines, event_bars, file_read_state, file_state, rotations_table, task_status,
+    TimeLines, event_bars, file_read_state, file_state, rotations_table, status_since_ms, task_status,
 };
 use crate::rows::{Row, Table};
 use crate::theme::{Tone, symbol};
@@ -58,7 +58,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 pub fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, task: &Task) -> Rect {
     let view = &model.cluster;
     let status = task_status(model, task);
-    let since = dim(format!(" since {}", time::clock_or_day(model.now_ms, task.state_since_ms)));
+    let since = dim(format!(" since {}", time::clock_or_day(model.now_ms, status_since_ms(model, task))));
     let mut note = status.text() + since;
     if matches!(status.tone, Tone::Bad | Tone::Warning) && !task.files.is_empty() {
         note = note + "   ".into() + key("w") + dim(" why");

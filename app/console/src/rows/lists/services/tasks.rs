@@ -161,7 +161,8 @@ fn build_table<'a>(
     }
     let (columns, cells) = columns
         .with(Column::new("SINCE").right_aligned().optional(3), |task| {
-            plain(time::age(model.now_ms, task.state_since_ms)).by_age(task.state_since_ms)
+            let since_ms = status_since_ms(model, task);
+            plain(time::age(model.now_ms, since_ms)).by_age(since_ms)
         })
         .with(Column::new("WHY").optional(4), |task| state_reason(model, task))
         .into_columns_and_cell_builder();
@@ -252,6 +253,12 @@ pub fn is_state_unknown(model: &Model, task: &Task) -> bool {
 
 pub fn is_known_to_run(model: &Model, task: &Task) -> bool {
     format::is_active(task) && task.state() == TaskState::Running && !is_state_unknown(model, task)
+}
+
+/// Since when [`task_status`] has held.
+pub fn status_since_ms(model: &Model, task: &Task) -> i64 {
+    let silent_node = model.cluster.nodes.get(&task.node_id).filter(|_| is_state_unknown(model, task));
+    silent_node.map_or(task.state_since_ms, |node| node.state_since_ms.max(task.created_at_ms))
 }
 
 pub fn task_status(model: &Model, task: &Task) -> Status {
