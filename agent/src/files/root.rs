@@ -55,6 +55,13 @@ impl RootError {
     }
 }
 
+impl Drop for Root {
+    fn drop(&mut self) {
+        // Closing is not enough: a child that another thread has forked shares the lock until its `exec`.
+        let _ = flock(&self.handle, FlockOperation::Unlock);
+    }
+}
+
 impl Root {
     /// Fails if `path` is not on tmpfs or ramfs.
     pub fn check_in_memory(path: &Path) -> Result<(), RootError> {

@@ -326,6 +326,7 @@ mod tests {
         let first = root_at(&home.path().join("n1")).unwrap();
         assert!(matches!(root_at(&home.path().join("n1")), Err(RootError::Busy { .. })));
         root_at(&home.path().join("n2")).unwrap();
+        let _as_in_a_forked_child = first.handle().try_clone().unwrap();
         drop(first);
         root_at(&home.path().join("n1")).unwrap();
     }
