@@ -106,6 +106,14 @@ pub fn is_node_unreachable(view: &ClusterView, node: &Node) -> bool {
     is_down(node) || is_disconnected(node) || view.unreachable_managers.contains_key(&node.id)
 }
 
+/// Whether the task had not ended when its worker became unreachable.
+pub fn may_run_unseen(view: &ClusterView, task: &Task) -> bool {
+    let Some(node) = view.nodes.get(&task.node_id) else { return false };
+    // It is the managers that mark a task as orphaned. It has ended only if its worker has been back since.
+    let is_orphan = task.state() == TaskState::Orphaned && task.state_since_ms >= node.state_since_ms;
+    (task.state() <= TaskState::Running || is_orphan) && is_node_unreachable(view, node)
+}
+
 /// The service's active tasks whose workers cannot receive a change at present.
 pub fn cut_off_tasks<'a>(view: &'a ClusterView, service_id: &'a str) -> impl Iterator<Item = &'a Task> {
     view.tasks_of_service(service_id).filter(|task| {

@@ -307,8 +307,8 @@ fn failure_policy_text(rotation: &Rotation) -> String {
 fn success_text(model: &Model, rotation: &Rotation) -> String {
     let duration_ms = rotation.finished_at_ms.saturating_sub(rotation.started_at_ms).max(MIN_DURATION_MS);
     let has_unreachable = rotations::unreached_tasks(&model.cluster, rotation, None) > 0;
-    let place = if has_unreachable { " on the reachable workers" } else { "" };
-    let finished = format!("The rotation to v{} finished{place} within {}.", rotation.to, time::elapsed(duration_ms));
+    let limit = if has_unreachable { ", without the unreachable workers" } else { "" };
+    let finished = format!("The rotation to v{} finished within {}{limit}.", rotation.to, time::elapsed(duration_ms));
     let old_version = rotation.from;
     let is_first_value = old_version == 0;
     let view = &model.cluster;

@@ -19,7 +19,7 @@ use crate::rows::details::Details;
 use crate::rows::lists::cluster::files;
 use crate::rows::lists::services::why::{Chain, chains};
 use crate::theme::{Tone, symbol};
-use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, to_u16};
+use crate::widgets::{Text, accent, bad, below, dim, good, key, plain, strong, to_u16, warning};
 
 /// The lines that are kept free below a long list for the explanation of the selected row.
 const EXPLANATION_HEIGHT: u16 = 12;
@@ -92,7 +92,7 @@ fn chains_summary(chains: &[Chain<'_>]) -> Text {
     }
 }
 
-/// Warns if old files of the secrets that the Why screen explains still have to be erased. The screen's list covers
+/// Warns if old files of the secrets that the Why screen explains remain on workers. The screen's list covers
 /// only current tasks, so it would not show files that earlier tasks have left. Returns the area below.
 fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> Rect {
     let ScreenId::Why { pairs, .. } = model.screen() else { return area };
@@ -100,12 +100,23 @@ fn draw_pending_erasures(canvas: &mut Canvas<'_>, area: Rect, model: &Model) -> 
     let services = pairs.iter().filter_map(|pair| model.cluster.services.get(&pair.service_id));
     let names: BTreeSet<&str> = services.map(format::service_name).collect();
     let files = secret_ids.into_iter().flat_map(|id| files::of_secret(&model.cluster, id));
-    let files = files.filter(|file| file.must_be_erased(&model.cluster)).map(|file| file.file_record);
-    let files: Vec<_> = files.filter(|file| names.contains(wardroom_api::service_of(&file.task_name))).collect();
-    if files.is_empty() {
+    let (to_erase, others): (Vec<_>, Vec<_>) = files
+        .filter(|file| names.contains(wardroom_api::service_of(&file.file_record.task_name)))
+        .partition(|file| file.must_be_erased(&model.cluster));
+    let is_left_behind = |file: &files::File<'_>| {
+        let task = model.cluster.tasks.get(&file.file_record.task_id);
+        file.state == files::FileState::Unknown && !task.is_some_and(format::is_active)
+    };
+    let left_behind: Vec<_> = others.into_iter().filter(is_left_behind).collect();
+    let (count, files) = if !to_erase.is_empty() {
+        (bad(format!("{} {} still to be erased", symbol::BAD, format::count(to_erase.len(), "file"))), to_erase)
+    } else if !left_behind.is_empty() {
+        let count = format::count(left_behind.len(), "file");
+        (warning(format!("{} replaced tasks may still have {count}", symbol::UNKNOWN)), left_behind)
+    } else {
         return area;
-    }
-    let count = bad(format!("{} {} still to be erased", symbol::BAD, format::count(files.len(), "file")));
+    };
+    let files = files.iter().map(|file| file.file_record);
     let locations = copies::abbreviated_list(&copies::locations(&model.cluster, files));
     canvas.lines(area, [count + dim(format!(": {locations}"))]);
     below(area, 1 + BLANK_LINE)

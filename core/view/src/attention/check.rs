@@ -95,7 +95,7 @@ checks! {
     };
     Upgrade "upgrade" Wardroom "all nodes run the same release";
     Service "service" Every "every service is running normally" {
-        Failure "services have failed" "service ls" About::Services("state=failed|paused|rolled");
+        Failure "services are failing or unreachable" "service ls" About::Services("state=failed|paused|rolled");
         Warning "services are not running normally" "service ls" About::ALL_SERVICES;
     };
     Update "update" Every "no service update has failed" {

@@ -8,6 +8,7 @@ use wardroom_api::v1::{AuditRecord, FileRecord, FileRecordState, Secret};
 use wardroom_api::{ClusterView, VersionScope, service_of};
 
 use crate::copies::{self, Copies};
+use crate::evidence::Evidence;
 use crate::format;
 
 /// A [`Holder`] names up to this many machines in its descriptions. If there are more, it gives only their number.
@@ -30,7 +31,7 @@ pub struct Holder {
     pub remaining_file_hosts: Vec<String>,
     /// Whether a file was on a machine that was removed before it confirmed the erasure.
     has_lost_file: bool,
-    /// Whether a remaining file was sent, but its arrival was never confirmed.
+    /// Whether a remaining file is on an unreachable worker, or its arrival was never confirmed.
     has_unconfirmed_file: bool,
 }
 
@@ -174,7 +175,9 @@ pub(super) fn find_holders(
                 let holder = collector.add_file(hostname, task, file.since_ms);
                 if counted_files.insert((hostname, &file.task_id, task, &file.target)) {
                     holder.remaining_file_hosts.push(hostname.to_owned());
-                    holder.has_unconfirmed_file |= file.copy.is_none() && file.state() == FileRecordState::Pending;
+                    holder.has_unconfirmed_file |= file.copy.is_none()
+                        && (file.state() == FileRecordState::Pending
+                            || Evidence::of_file(view, file) == Evidence::Unknown);
                 }
             }
         }

@@ -23,7 +23,7 @@ pub use self::steps::{Goal, Step};
 use crate::access::history::{self as access_history, Reader, TimeSpan};
 use crate::backups::{self, BackupWithValue};
 use crate::evidence::Evidence;
-use crate::{Capabilities, copies, credentials, format, history, secrets, time};
+use crate::{Capabilities, copies, credentials, format, history, secrets, sources, time};
 
 /// Stands for a time that is no longer recorded.
 const UNKNOWN_TIME_MS: i64 = 0;
@@ -196,7 +196,7 @@ impl Exposure {
     /// Describes where the leaked value may be, other than in the tasks that received it: with its author or with
     /// operators, on machines such as former managers, and in backups.
     fn describe_other_exposure(&self, view: &ClusterView, secret: &Secret, first_version: &Version) -> Vec<String> {
-        let mut sentences = vec![describe_author(view, first_version)];
+        let mut sentences = vec![describe_author(view, secret, first_version)];
         if !self.readers.is_empty() {
             let readers: Vec<String> = self.readers.iter().map(Reader::text).collect();
             sentences.push(format!("These operators could read the value through a service: {}.", readers.join(", ")));
@@ -296,7 +296,7 @@ fn destroyed_at_ms(view: &ClusterView, secret: &Secret, versions: &[&Version]) -
 }
 
 /// A sentence about who set the value of `version`, and when.
-fn describe_author(view: &ClusterView, version: &Version) -> String {
+fn describe_author(view: &ClusterView, secret: &Secret, version: &Version) -> String {
     if version.created_at_ms == UNKNOWN_TIME_MS {
         return "There is no record of who set the value.".to_owned();
     }
@@ -306,6 +306,9 @@ fn describe_author(view: &ClusterView, version: &Version) -> String {
     }
     match history::actor_name(view, &version.created_by) {
         "" => format!("The value was set on {created_at}."),
+        author if let Some(source) = sources::followed_source_name(secret) => {
+            format!("{author} created the version on {created_at}. The secret follows the source {source}.")
+        }
         author => format!("{author} set the value on {created_at}."),
     }
 }

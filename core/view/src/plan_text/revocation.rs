@@ -100,8 +100,8 @@ fn condense_destroyed_versions(
     })
 }
 
-/// Removes the steps that erase files on connected workers, and returns one line for them. Returns `None` if the plan
-/// has none.
+/// Removes the steps that erase files on connected workers, and returns one line for them and for the files of
+/// unreachable workers. Returns `None` if there are neither.
 fn condense_erased_files(plan: &mut Plan, revoked: &[RevokedVersions<'_>], view: &ClusterView) -> Option<PlanLine> {
     // The subject of a step that erases a worker's files is the worker's hostname.
     let connected_hostnames: BTreeSet<&String> = plan.leaves.iter().collect();
@@ -110,9 +110,6 @@ fn condense_erased_files(plan: &mut Plan, revoked: &[RevokedVersions<'_>], view:
         .extract_if(.., |step| step.action() == PlanAction::Erase && connected_hostnames.contains(&step.subject))
         .map(|step| step.subject)
         .collect();
-    if hostnames.is_empty() {
-        return None;
-    }
 
     let (mut files, mut later_files) = (0_usize, 0_usize);
     for revocation in revoked {
@@ -125,6 +122,10 @@ fn condense_erased_files(plan: &mut Plan, revoked: &[RevokedVersions<'_>], view:
                 later_files += 1;
             }
         }
+    }
+    if hostnames.is_empty() {
+        let files = format::count(later_files, "file");
+        return (later_files > 0).then(|| PlanLine::new(Verb::Erases, files, "only later: no worker with it responds"));
     }
     let later =
         if later_files > 0 { format!("; {} more only later", format::number(later_files)) } else { String::new() };

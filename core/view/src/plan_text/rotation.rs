@@ -12,7 +12,7 @@ use super::line::{MAX_SIMILAR_LINES, PlanLine, merge_similar_lines};
 use super::outline::Outline;
 use crate::copies::{self, old_values, swarm};
 use crate::order::natural_order;
-use crate::{Capabilities, credentials, format, grants, secrets, service_status, time};
+use crate::{Capabilities, credentials, format, grants, members, secrets, service_status, time};
 
 /// If there are more tasks or nodes than this, a line counts them instead of naming them.
 const MAX_NAMES: usize = 8;
@@ -91,6 +91,7 @@ pub(super) struct AffectedService<'a> {
     pub effect: Effect,
     /// Why the service's tasks are already failing, if they are.
     failure_reason: Option<String>,
+    is_cut_off: bool,
 }
 
 /// What the rotation does to the tasks of one service, as the end of a sentence that begins with "3 tasks".
@@ -134,6 +135,7 @@ impl<'a> AffectedService<'a> {
             effect: effect_on_tasks(view, spec, &active_tasks, running_tasks, &grants),
             grants,
             failure_reason: service_status::current_failure_reason(view, service, tasks, now_ms),
+            is_cut_off: tasks.iter().any(|task| members::may_run_unseen(view, task)),
         })
     }
 
@@ -144,7 +146,8 @@ impl<'a> AffectedService<'a> {
             format!("{} of {} running", self.running_tasks, self.desired_tasks)
         };
         if let Some(reason) = &self.failure_reason {
-            let text = format!("is already failing: {reason}");
+            let text =
+                format!("{}: {reason}", if self.is_cut_off { "has unreachable tasks" } else { "is already failing" });
             return PlanLine { level: CheckLevel::Warn, amount, ..PlanLine::sentence(self.name, text) };
         }
         let text = conjugate(self.effect.verb, &self.effect.text, self.running_tasks);

@@ -13,7 +13,7 @@ use wardroom_api::{ClusterView, PARKED_CONSTRAINT, ProgramHealth};
 
 pub(crate) use self::slot::is_update_paused;
 use self::slot::{Advice, PLACEMENT_TIMEOUT_MS, STEP_TIMEOUT_MS, ServiceContext, SlotState, deadline, has_failed};
-use crate::{Backend, Capabilities, format, secrets};
+use crate::{Backend, Capabilities, format, members, secrets};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ServiceStatus {
@@ -348,24 +348,24 @@ fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
         // A service that syncs a Docker Swarm has one task, which keeps syncing the other secrets when one fails. So "0
         // of 1 task running" would be misleading.
         if context.spec.executor() != Executor::Swarm {
-            failure.reason = with_task_count(running, total, &failure.reason);
+            failure.reason = with_task_count(context, running, total, &failure.reason);
         }
         return ServiceStatus::Failed(failure);
     }
 
     if let Some(mut wait) = slots.waits.into_iter().min_by_key(|wait| (wait.phase, wait.until_ms)) {
         if wait.phase != Phase::Running {
-            wait.what = with_task_count(running, total, &wait.what);
+            wait.what = with_task_count(context, running, total, &wait.what);
         } else if slots.has_empty_slot {
             // The existing tasks are running, but a replica that has no task yet is less far along.
             wait.phase = Phase::Starting;
-            wait.what = with_task_count(running, total, "waiting for the others");
+            wait.what = with_task_count(context, running, total, "waiting for the others");
         }
         return ServiceStatus::Waiting(wait);
     }
 
     if slots.has_empty_slot {
-        let what = with_task_count(running, total, "waiting for the others");
+        let what = with_task_count(context, running, total, "waiting for the others");
         return wait_or_time_out(context, Phase::Starting, what, longest_step_ms(context.spec));
     }
 
@@ -391,9 +391,11 @@ fn settled_status(context: &ServiceContext<'_>) -> ServiceStatus {
     }
 }
 
-/// Puts a count such as `1 of 2 tasks running; ` before the text.
-fn with_task_count(running: usize, total: usize, text: &str) -> String {
-    format!("{running} of {} running; {text}", format::count(total, "task"))
+/// Puts a count such as `1 of 2 tasks running; ` before the text. Others may still run on an unreachable node.
+fn with_task_count(context: &ServiceContext<'_>, running: usize, total: usize, text: &str) -> String {
+    let is_cut_off = |task: &&Task| members::may_run_unseen(context.view, task);
+    let verb = if context.tasks.iter().any(is_cut_off) { "known to run" } else { "running" };
+    format!("{running} of {} {verb}; {text}", format::count(total, "task"))
 }
 
 /// Returns a waiting status until `timeout_ms` have passed since the service's last event, and a failure afterwards.

@@ -243,12 +243,8 @@ fn time_line(model: &Model, task: &Task, TimeLines { period, width }: &TimeLines
     track.text()
 }
 
-/// Whether the task had not ended when its worker became unreachable.
 pub fn is_state_unknown(model: &Model, task: &Task) -> bool {
-    let Some(node) = model.cluster.nodes.get(&task.node_id) else { return false };
-    // It is the managers that mark a task as orphaned. It has ended only if its worker has been back since.
-    let is_orphan = task.state() == TaskState::Orphaned && task.state_since_ms >= node.state_since_ms;
-    (task.state() <= TaskState::Running || is_orphan) && members::is_node_unreachable(&model.cluster, node)
+    members::may_run_unseen(&model.cluster, task)
 }
 
 pub fn is_known_to_run(model: &Model, task: &Task) -> bool {
