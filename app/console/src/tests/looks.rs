@@ -353,7 +353,7 @@ fn hundreds_of_secrets_fit_on_a_screen() {
     });
     let mut play = sized((80, 24), "");
     play.show(many());
-    for words in ["> prod_checkout_*", "68", "60 services have failed"] {
+    for words in ["> prod_checkout_*", "68", "60 services are failing"] {
         play.shows(words);
     }
     looks("rotate_many", &many(), |play| {

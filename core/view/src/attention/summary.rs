@@ -108,6 +108,6 @@ mod tests {
         assert_eq!(texts(many), ["service 0", "1,200 services are failing or unreachable: exit code 1", "service 7"]);
         assert_eq!(summarize(equal(1200).collect())[0].finding_count, 1200);
         let different = equal(3).chain([entry(4, Check::Service, "exit code 2")]).collect();
-        assert_eq!(texts(different), ["4 services have failed"]);
+        assert_eq!(texts(different), ["4 services are failing or unreachable"]);
     }
 }
