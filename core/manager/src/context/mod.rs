@@ -67,6 +67,16 @@ pub(crate) struct Context {
 }
 
 impl Context {
+    /// Whether this manager has just forced a new cluster or restored a backup, and has not committed that fact to the
+    /// cluster state yet.
+    ///
+    /// Workers and external systems have to wait after such a recovery, but in this short window the state does not say
+    /// so yet.
+    pub(crate) fn is_new_cluster_uncommitted(&self) -> bool {
+        self.new_cluster_marker.is_set()
+            && self.replica.read(|state| state.managers().any(|node| node.id.as_str() != self.config.node_id))
+    }
+
     /// Generates a random id for a new object.
     pub(crate) fn new_id(&self) -> String {
         let mut entropy = [0; 17];

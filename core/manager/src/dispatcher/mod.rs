@@ -220,7 +220,8 @@ impl Dispatcher for DispatcherHandler {
         sessions.admit_registration(&node, Instant::now()).map_err(|error| self.session_failure(&node, error))?;
         self.confirm_leadership().await?;
         // A new cluster elects its leader before it lists its first nodes. They must not be taken for unknown ones.
-        if self.context.replica.read(|state| state.cluster().is_none()) {
+        // A restored one would replace a worker's newer values with those of the backup.
+        if self.context.replica.read(|state| state.cluster().is_none()) || self.context.is_new_cluster_uncommitted() {
             return Err(Failure::Unavailable("the cluster is still being created; try again".to_owned()).into());
         }
         self.record_if_unknown(&node, &request).await;

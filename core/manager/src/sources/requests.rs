@@ -105,16 +105,6 @@ pub(super) fn source_name(from: &str) -> &str {
     from.split(':').next().unwrap_or(from)
 }
 
-/// Whether this manager has just forced a new cluster or restored a backup, and has not committed that fact to the
-/// cluster state yet.
-///
-/// Changes to external systems have to wait after such a recovery, but in this short window the state does not say so
-/// yet.
-pub(crate) fn is_new_cluster_uncommitted(context: &Context) -> bool {
-    context.new_cluster_marker.is_set()
-        && context.replica.read(|state| state.managers().any(|node| node.id.as_str() != context.config.node_id))
-}
-
 /// Checks that credentials may be created or withdrawn at the source `from`. After a restore or a forced new cluster
 /// they may not, because the original cluster may still use them, until an admin confirms that it is gone.
 pub(crate) fn check_may_change_credentials(context: &Context, from: &str) -> Result<(), Failure> {
@@ -126,7 +116,7 @@ pub(crate) fn check_may_change_credentials(context: &Context, from: &str) -> Res
 
 /// Fails after a restore if the schedule changes credentials. `provider` names its source or hook.
 pub(super) fn check_is_not_suspended(context: &Context, schedule: &Schedule, provider: &str) -> Result<(), Failure> {
-    let must_wait = is_new_cluster_uncommitted(context)
+    let must_wait = context.is_new_cluster_uncommitted()
         || context.replica.read(|state| state.schedule_suspended_since_ms(schedule)).is_some();
     if !must_wait {
         return Ok(());

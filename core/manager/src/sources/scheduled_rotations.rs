@@ -233,7 +233,7 @@ async fn run_jobs(context: &Context) {
     let mut busy_secrets: BTreeMap<SecretId, String> = BTreeMap::new();
 
     loop {
-        if requests::is_new_cluster_uncommitted(context) {
+        if context.is_new_cluster_uncommitted() {
             // This manager has just been restored or forced into a new cluster. Start no job until that is recorded in
             // the cluster state, which then says which jobs must wait. Afterwards examine every secret.
             if !Changes::default().wait_for_any(&mut applied).await {

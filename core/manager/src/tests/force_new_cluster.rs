@@ -144,6 +144,7 @@ async fn a_new_cluster_can_start_from_a_state_on_an_empty_disk() {
     force_new_cluster_term(&other.fixtures[0], state()).await.unwrap();
     other.start(0).await;
     other.wait_leader().await;
+    assert_refuses_workers(&other).await;
     other.propose(force(&other.fixtures[0])).await;
     let index = other.create(5).await;
     other.assert_agreement(index, 6).await;
@@ -162,6 +163,11 @@ async fn a_cluster_that_is_being_created_has_left_no_node_behind() {
     let context = fleet.manager(0).context();
     context.consensus.initialize(fleet.members()).await.unwrap();
     fleet.wait_leader().await;
+    assert_refuses_workers(&fleet).await;
+}
+
+async fn assert_refuses_workers(fleet: &Fleet) {
+    let context = fleet.manager(0).context();
     let _term = context.tables.sessions.begin_term(tokio::time::Instant::now());
 
     let mut request = tonic::Request::new(SessionRequest::default());
