@@ -173,8 +173,8 @@ fn a_version_that_breaks_the_program_is_rolled_back() {
         let Some((stage, image)) = staged("a_version_that_breaks_the_program_is_rolled_back") else {
             return;
         };
-        // On a busy machine the program needs some time to read the password.
-        stage.server(image, on_change, "5s");
+        // On a busy machine the program needs some time to read the password, and Docker to report its exit.
+        stage.server(image, on_change, "15s");
         let output = stage.rotate("unusable");
         assert_ne!(output.code, 0, "{on_change}: {}", output.out);
         assert!(output.err.contains("rolled back"), "{on_change}: {}", output.err);
