@@ -93,6 +93,7 @@ async fn a_running_manager_of_the_old_cluster_does_not_join_the_new_one() {
     let mut receiver = fleet.manager(old_manager).leadership();
     let led = timeout(TEST_TIMEOUT, receiver.wait_for(|leadership| leadership.leader.is_none())).await;
     led.expect("the old manager finds no leader").unwrap();
+    assert_refuses_workers(&fleet, survivor).await;
 
     fleet.propose(force(&fleet.fixtures[survivor])).await;
     let index = fleet.create(1).await;
@@ -144,7 +145,6 @@ async fn a_new_cluster_can_start_from_a_state_on_an_empty_disk() {
     force_new_cluster_term(&other.fixtures[0], state()).await.unwrap();
     other.start(0).await;
     other.wait_leader().await;
-    assert_refuses_workers(&other).await;
     other.propose(force(&other.fixtures[0])).await;
     let index = other.create(5).await;
     other.assert_agreement(index, 6).await;
@@ -163,13 +163,12 @@ async fn a_cluster_that_is_being_created_has_left_no_node_behind() {
     let context = fleet.manager(0).context();
     context.consensus.initialize(fleet.members()).await.unwrap();
     fleet.wait_leader().await;
-    assert_refuses_workers(&fleet).await;
+    let _term = context.tables.sessions.begin_term(tokio::time::Instant::now());
+    assert_refuses_workers(&fleet, 0).await;
 }
 
-async fn assert_refuses_workers(fleet: &Fleet) {
-    let context = fleet.manager(0).context();
-    let _term = context.tables.sessions.begin_term(tokio::time::Instant::now());
-
+async fn assert_refuses_workers(fleet: &Fleet, leader: usize) {
+    let context = fleet.manager(leader).context();
     let mut request = tonic::Request::new(SessionRequest::default());
     request.extensions_mut().insert(Caller::new(Identity::Worker("w1".to_owned()), "10.0.0.7:1"));
     let refusal = DispatcherClient::new(dispatcher::service(context)).session(request).await.unwrap_err();
