@@ -118,12 +118,8 @@ fn schedule_retry(retries: &mut Retries, change: &Change, reason: &ChangeError) 
 /// For a moment after that, the cluster state still lists the former managers, and the loop would add them back to
 /// Raft. As a side effect, this deletes the marker file of the forced cluster once they are gone from the state.
 fn is_blocked_by_new_cluster(context: &Context) -> bool {
-    if !context.new_cluster_marker.is_set() {
-        return false;
-    }
-    let own_node_id = context.config.node_id.as_str();
-    let has_old_managers = context.replica.read(|state| state.managers().any(|node| node.id.as_str() != own_node_id));
-    if !has_old_managers {
+    let has_old_managers = context.is_new_cluster_uncommitted();
+    if !has_old_managers && context.new_cluster_marker.is_set() {
         context.new_cluster_marker.remove();
     }
     has_old_managers
