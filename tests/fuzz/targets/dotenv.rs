@@ -2,8 +2,8 @@
 #![no_main]
 
 use wardroom_fuzz::{assert_printable, run_limited};
-use wardroom_spec::compose::Problems;
 use wardroom_spec::compose::dotenv::{self, DollarMode, Variable};
+use wardroom_spec::compose::{Problems, env_file};
 
 /// No name can have this letter, so a message that has it shows a part of a value.
 const ONLY_IN_VALUES: char = '§';
@@ -21,7 +21,7 @@ fn run(input: &[u8]) {
         assert_is_read_back(&variables, dollar);
     }
     let mut problems = Problems::default();
-    for (name, at) in dotenv::parse_env_file(&"a.env".into(), input, &mut problems) {
+    for (name, at) in env_file::parse(&"a.env".into(), input, &mut problems) {
         assert!(!name.is_empty() && !name.contains(['=', '\0', '\n']), "{name:?}");
         assert!(!at.value.is_some_and(|value| value.contains(['\0', '\n'])), "{name:?}");
     }

@@ -18,6 +18,7 @@ mod signals;
 mod start_program;
 mod supervisor;
 pub mod template;
+mod template_text;
 mod temporary_service;
 #[cfg(test)]
 mod tests;

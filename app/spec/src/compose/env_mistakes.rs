@@ -143,6 +143,7 @@ pub fn refuse_encrypted_values<'a>(
 mod tests {
     use super::*;
     use crate::compose::dotenv::{self, DollarMode};
+    use crate::compose::env_file;
 
     #[test]
     fn both_formats_refuse_broken_and_encrypted_values_without_their_text() {
@@ -169,7 +170,7 @@ mod tests {
         ] {
             let [mut of_compose, mut of_docker] = [(); 2].map(|()| Problems::default());
             dotenv::parse_decrypted("f", text.as_bytes(), DollarMode::Literal, &mut of_compose);
-            dotenv::parse_env_file(&"f".into(), text.as_bytes(), &mut of_docker);
+            env_file::parse(&"f".into(), text.as_bytes(), &mut of_docker);
             for lines in [of_compose.all_error_lines(), of_docker.all_error_lines()] {
                 assert_eq!(lines.len(), usize::from(!refused.is_empty()), "{text}: {lines:?}");
                 assert!(lines.concat().starts_with(refused) && !lines.concat().contains("MDAw"), "{text}: {lines:?}");
@@ -193,7 +194,7 @@ mod tests {
         let mut problems = Problems::default();
         dotenv::parse("f", format!("KEY=\"{line}\nMDAwNw==\"\nA='='\n").as_bytes(), DollarMode::Literal, &mut problems);
         assert_eq!(problems.all_error_lines(), [""; 0]);
-        dotenv::parse_env_file(&"f".into(), format!("KEY={line}\n7+/A=\nB={line}\n7+/=\n").as_bytes(), &mut problems);
+        env_file::parse(&"f".into(), format!("KEY={line}\n7+/A=\nB={line}\n7+/=\n").as_bytes(), &mut problems);
         assert!(problems.all_error_lines().concat().starts_with("f:4:1: this line looks like"), "{problems:?}");
     }
 }

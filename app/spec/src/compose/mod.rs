@@ -10,6 +10,7 @@
 
 mod absolute_paths;
 pub mod dotenv;
+pub mod env_file;
 mod env_mistakes;
 mod fields;
 mod file_mode;

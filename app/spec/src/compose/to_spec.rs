@@ -13,7 +13,7 @@ use super::problem::Problems;
 use super::resolve::{resolve_mounts, resolve_networks, undefined_reference_message};
 use super::schema::{Compose, Kind, Origin, Secret, Service};
 use super::yaml_tree::SourceLocation;
-use super::{NAMESPACE_LABEL, dotenv};
+use super::{NAMESPACE_LABEL, dotenv, env_file};
 use crate::networks::join_network;
 
 /// What is needed, besides the compose file itself, to convert that file into services and secrets for the cluster.
@@ -277,7 +277,7 @@ fn read_env_files(service: &Service, context: &DeployContext<'_>, problems: &mut
         match (context.read_env_file)(&path.value) {
             Ok(bytes) => {
                 let file_name: Arc<str> = path.value.as_str().into();
-                variables.extend(dotenv::parse_env_file(&file_name, &bytes, problems));
+                variables.extend(env_file::parse(&file_name, &bytes, problems));
             }
             Err(error) => problems.refuse(&path.location, format!("service {}: env_file: {error}", service.key)),
         }

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use wardroom_api::v1::{self, Executor, MountKind, Protocol, reload};
 use wardroom_engine::settings::{Form, MOUNT, NETWORK_USE, Part, SETTINGS, Setting, normalize};
 use wardroom_report::{Report, sanitize};
-use wardroom_spec::compose::{Problems, dotenv};
+use wardroom_spec::compose::{Problems, dotenv, env_file};
 use wardroom_spec::config_name::CONFIG_PREFIX;
 use wardroom_spec::executors::requires_container;
 use wardroom_spec::networks::join_network;
@@ -194,7 +194,7 @@ pub fn read_env_files(
             Report::usage(format!("with {file}, the --env-file files exceed 1 MiB in total"))
                 .hint("check that it is the right file; store long values in secrets or configs")
         })?;
-        for (name, entry) in dotenv::parse_env_file(&file.into(), &bytes, problems) {
+        for (name, entry) in env_file::parse(&file.into(), &bytes, problems) {
             let value = if entry.value.is_some() { entry.value } else { lookup(&name) };
             match value {
                 Some(value) => variables.push(format!("{name}={value}")),
