@@ -52,6 +52,11 @@ impl FollowedChanges {
         self.level.is_none()
     }
 
+    /// Whether the view is from before one of the changes.
+    pub fn is_newer_than(&self, view: &ClusterView) -> bool {
+        self.changes.iter().filter_map(|change| change.awaited_change.as_ref()).any(|(index, _)| *index > view.index)
+    }
+
     /// Whether the message about these changes is still shown. A warning or a failure stays longer than a success.
     pub fn is_visible(&self, now_ms: i64) -> bool {
         let age_ms = now_ms.saturating_sub(self.since_ms);

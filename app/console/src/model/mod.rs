@@ -182,6 +182,7 @@ pub struct Model {
     /// The pending API call that finds out whether we are talking to a daemon. Its response sets `is_embedded`.
     pub daemon_probe: Option<RequestId>,
     pub now_ms: i64,
+    pub started_ms: i64,
     pub terminal: Size,
     /// The part of the terminal that the screens may use. It is narrower than `terminal` while a lesson is at the side.
     pub size: Size,
@@ -259,7 +260,8 @@ impl Model {
     pub fn new(address: &str, size: Size, now_ms: i64) -> Self {
         let rebuild = Rebuild::Rows;
         let dirty = Dirty::Now;
-        Self { address: address.to_owned(), terminal: size, size, now_ms, rebuild, dirty, ..Self::default() }
+        let address = address.to_owned();
+        Self { address, terminal: size, size, now_ms, started_ms: now_ms, rebuild, dirty, ..Self::default() }
     }
 
     /// Applies the start-up options, and derives from them whether this session may change the cluster.

@@ -34,6 +34,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, name: &str, vers
     let value_name = if version == 0 { name.to_owned() } else { format!("{name} v{version}") };
     let is_revoked = shows_revocation_result(model);
     let title = if is_revoked { format!("{value_name} is revoked") } else { format!("if {value_name} leaks") };
+    if is_revoked && model.last_change.as_ref().is_some_and(|change| change.is_newer_than(&model.cluster)) {
+        let inner = canvas.focused_section(area, title, Text::default());
+        return canvas.lines(inner, [dim("waiting for the managers' report")]);
+    }
     if let Some(exposure) = &model.screen_cache.exposure
         && is_revoked
     {

@@ -60,7 +60,7 @@ fn a_version_that_no_service_uses_is_not_in_use() {
     console.last_row().enter();
     console.shows("no service may read this secret");
     console.shows("unused");
-    console.hides("in use");
+    console.hides("granted");
 }
 
 #[test]

@@ -36,12 +36,12 @@ pub struct Holder {
 }
 
 impl Holder {
-    /// Describes the holder, such as `api, 11 tasks` or `runner ci, 212 jobs`.
+    /// Describes the holder, such as `api, 11 replicas` or `runner ci, 212 jobs`.
     pub fn title(&self) -> String {
         if self.is_in_swarm() {
             return if self.name == Receipt::SWARM_STORE { "Docker's store".to_owned() } else { self.name.clone() };
         }
-        let (prefix, noun) = if self.is_runner { ("runner ", "job") } else { ("", "task") };
+        let (prefix, noun) = if self.is_runner { ("runner ", "job") } else { ("", "replica") };
         format!("{prefix}{}, {}", self.name, format::count(self.tasks.len(), noun))
     }
 

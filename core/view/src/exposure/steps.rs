@@ -372,7 +372,7 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
             None | Some(UNKNOWN_TIME_MS) => Step::done(goal, "it is no longer listed".to_owned()),
             Some(at_ms) => {
                 // Once all copies are erased, the version only has the time of the last erasure.
-                Step::done(goal, format!("{}, by {}", leak.version_names(), format_time(at_ms)))
+                Step::done(goal, format!("{}, no later than {}", leak.version_names(), format_time(at_ms)))
             }
         };
     };

@@ -1,18 +1,12 @@
-//! Relates audit records to each other: which change caused a delivery, what each actor did last, and how many records
-//! each day has.
+//! Relates audit records to each other: which receipts belong to a rotation or a revocation, what each actor did last,
+//! and how many records each day has.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
-use std::mem::discriminant;
+use std::collections::{BTreeMap, HashMap};
 
 use wardroom_api::audit::{Event, Receipt, ReceiptKind};
-use wardroom_api::service_of;
 use wardroom_api::v1::AuditRecord;
 
 use crate::{format, time};
-
-/// How long after a change we still assume that the change caused a receipt (a worker's report that it delivered or
-/// erased a file, or saw it read). A later receipt probably has another cause, such as a task's restart.
-const MAX_EFFECT_DELAY_MS: i64 = 15 * 60_000;
 
 /// The audit actions that the cluster performs by itself in normal operation, such as delivering a secret to a task.
 const ROUTINE_ACTIONS: [&str; 11] = [
@@ -43,7 +37,7 @@ pub fn is_routine(record: &AuditRecord) -> bool {
     record.outcome == "ok" && (is_reconnect || ROUTINE_ACTIONS.contains(&record.action.as_str()))
 }
 
-/// The deliveries, reads and erasures of files that one change, such as a rotation, has caused.
+/// All deliveries and reads of the version that a rotation has created, or the erasures of what was revoked.
 #[derive(Debug, Default, PartialEq, Eq)]
 pub struct ReceiptsOfChange {
     /// The sequence numbers of the audit records that report these deliveries, reads and erasures, oldest first.
@@ -84,8 +78,7 @@ impl ReceiptsOfChange {
 /// The relations between audit records that screens need, computed in one pass over the log.
 #[derive(Debug, Default)]
 pub struct AuditIndex {
-    /// The deliveries, reads and erasures that each change has caused, keyed by the sequence number of the change's
-    /// audit record.
+    /// The receipts of each rotation and revocation, keyed by the sequence number of its audit record.
     pub effects: HashMap<u64, ReceiptsOfChange>,
     /// The sequence number of each actor's newest record.
     pub last_record_by_actor: HashMap<String, u64>,
@@ -96,8 +89,25 @@ pub struct AuditIndex {
     pub records_per_day: BTreeMap<i64, u32>,
 }
 
-/// The latest change of each object, by the object's kind and name, such as `("secret", "db")`.
-type LatestChanges<'a> = HashMap<(&'a str, &'a str), &'a AuditRecord>;
+/// The sequence numbers of one secret's changes.
+#[derive(Default)]
+struct SecretChanges {
+    rotation_by_version: HashMap<u32, u64>,
+    /// `None` stands for all versions that existed at the time.
+    revocation_by_version: HashMap<Option<u32>, u64>,
+}
+
+impl SecretChanges {
+    /// The log does not say what has caused a receipt. So this only matches versions, which is certain.
+    fn find(&self, receipt: &Receipt<'_>) -> Option<u64> {
+        let rotation = self.rotation_by_version.get(&receipt.version).copied();
+        if receipt.kind != ReceiptKind::Erasure {
+            return rotation;
+        }
+        let revocations = [Some(receipt.version), None].map(|scope| self.revocation_by_version.get(&scope).copied());
+        revocations.into_iter().filter(|revocation| *revocation > rotation).min()?
+    }
+}
 
 impl AuditIndex {
     /// Builds the index from audit records that are sorted oldest first.
@@ -105,11 +115,7 @@ impl AuditIndex {
         let mut index = Self::default();
         // This map borrows its keys, so that each actor's name is copied only once, at the end.
         let mut last_by_actor: HashMap<&str, u64> = HashMap::new();
-        let mut latest_changes = LatestChanges::new();
-        // Unlike those, these are kept when a node goes down.
-        let mut earlier_changes = LatestChanges::new();
-        let mut delivered_at = HashMap::new();
-        let mut counted_receipts = HashSet::new();
+        let mut changes_by_secret: HashMap<&str, SecretChanges> = HashMap::new();
         let mut previous_record = None;
 
         for record in records {
@@ -119,44 +125,28 @@ impl AuditIndex {
             previous_record = Some(record);
             last_by_actor.insert(&record.actor, record.sequence);
 
-            // Attribute a successful receipt to the change that caused it. Remember each change for later receipts.
-            if let Some(receipt) = record.receipt()
-                && !receipt.has_failed
-            {
-                let file = (receipt.secret, receipt.version, receipt.task, receipt.hostname);
-                let mut cause = find_cause(&latest_changes, &receipt, record.at_ms);
-                if receipt.kind == ReceiptKind::Delivery {
-                    delivered_at.insert(file, record.sequence);
-                } else if receipt.kind == ReceiptKind::Erasure
-                    && let Some(change) = earlier_changes.get(&("secret", receipt.secret))
-                    && delivered_at.get(&file).is_none_or(|sequence| *sequence < change.sequence)
-                {
-                    // A worker that was cut off erases a replaced or revoked file whenever it is back.
-                    cause = cause.max(Some(change.sequence));
-                }
-                if let Some(cause) = cause {
-                    // A later change has reached the service, and explains its next restarts better.
-                    let service = ("service", service_of(receipt.task));
-                    if latest_changes.get(&service).is_some_and(|change| change.sequence < cause) {
-                        latest_changes.remove(&service);
-                    }
-                    // A receipt that repeats, or that undoes the change's delivery, comes from a later restart.
-                    let key = |kind| (cause, discriminant(&kind), file);
-                    let is_undone =
-                        receipt.kind == ReceiptKind::Erasure && counted_receipts.contains(&key(ReceiptKind::Delivery));
-                    if !is_undone && counted_receipts.insert(key(receipt.kind)) {
-                        index.effects.entry(cause).or_default().add(record.sequence, receipt.kind);
-                    }
-                }
-            } else if !is_routine(record) {
+            if !is_routine(record) {
                 *index.records_per_day.entry(time::start_of_day(record.at_ms)).or_default() += 1;
-                if let Some(object) = changed_object(record) {
-                    latest_changes.insert(object, record);
-                    earlier_changes.insert(object, record);
-                } else if matches!(record.event(), Some(Event::NodeState { to: "down", .. })) {
-                    // The node's tasks move, which no earlier change has caused.
-                    latest_changes.clear();
+            }
+            if record.outcome != "ok" {
+                continue;
+            }
+            match record.event() {
+                Some(Event::Receipt(receipt)) => {
+                    if let Some(change) = changes_by_secret.get(receipt.secret).and_then(|all| all.find(&receipt)) {
+                        index.effects.entry(change).or_default().add(record.sequence, receipt.kind);
+                    }
                 }
+                Some(Event::Rotated { secret, to, .. }) => {
+                    changes_by_secret.entry(secret).or_default().rotation_by_version.insert(to, record.sequence);
+                }
+                Some(Event::Revoked { versions, .. }) => {
+                    let changes = changes_by_secret.entry(versions.secret).or_default();
+                    changes.revocation_by_version.insert(versions.number, record.sequence);
+                }
+                // A new secret may have the name of a removed one.
+                _ if record.action == "secret.create" => _ = changes_by_secret.remove(record.object.as_str()),
+                _ => {}
             }
         }
 
@@ -177,29 +167,9 @@ impl AuditIndex {
     }
 }
 
-/// Guesses which change caused a worker's report about a file, and returns the change's audit sequence number.
-///
-/// The guess is the latest change to the report's secret, service or node. Returns `None` if there is no recent one.
-fn find_cause(latest_changes: &LatestChanges<'_>, receipt: &Receipt<'_>, receipt_at_ms: i64) -> Option<u64> {
-    let objects = [("secret", receipt.secret), ("service", service_of(receipt.task)), ("node", receipt.hostname)];
-    let change = objects.iter().filter_map(|object| latest_changes.get(object)).max_by_key(|change| change.sequence)?;
-    (receipt_at_ms - change.at_ms < MAX_EFFECT_DELAY_MS).then_some(change.sequence)
-}
-
 /// Whether two consecutive records are a renewal, which removes an operator and adds it again at the same time.
 fn is_renewal(previous: &AuditRecord, added: &AuditRecord) -> bool {
     previous.action == "operator.rm" && previous.object == added.object && previous.at_ms == added.at_ms
-}
-
-/// The kind and the name of the object that the record changes, if such a change can cause deliveries or erasures.
-fn changed_object(record: &AuditRecord) -> Option<(&'static str, &str)> {
-    let kind = match record.action.as_str() {
-        "secret.rotate" | "secret.revoke" | "secret.shred" | "rotation.cancel" | "rotation.rollback" => "secret",
-        "service.create" | "service.update" | "service.rollback" | "service.remove" => "service",
-        "node.join" | "node.availability" => "node",
-        _ => return None,
-    };
-    Some((kind, record.object_name()))
 }
 
 #[cfg(test)]
@@ -231,47 +201,39 @@ pub(crate) mod tests {
         assert!(!routine("ready", "down") && !routine("unknown", "down") && !routine("down", "ready"));
     }
 
+    fn rotation(secret: &str, to: u32) -> AuditRecord {
+        Event::Rotated { secret, from: None, to, name: "name", size: 1, same_as: None }.into()
+    }
+
     #[test]
-    fn restarts_and_outages_add_nothing_to_a_rotation() {
+    fn a_rotation_has_the_deliveries_and_reads_of_its_version() {
         let records = records(&[
-            (0, change("secret.rotate", "db")),
+            (0, rotation("db", 2)),
             (0, receipt(Delivery, "db", 2, "w1", "web.1")),
-            (1, receipt(Erasure, "db", 2, "w1", "web.1")),
-            (1, receipt(Delivery, "db", 2, "w1", "web.1")),
-            (2, Event::NodeState { hostname: "w1", from: "ready", to: "down", reason: "" }.into()),
-            (2, receipt(Delivery, "db", 2, "w2", "api.1")),
-        ]);
-        assert_eq!(AuditIndex::build(records.iter()).effects[&1].text(), "1 delivery");
-    }
-
-    #[test]
-    fn an_erasure_after_an_outage_belongs_to_the_revocation() {
-        let records = records(&[
-            (0, receipt(Delivery, "db", 1, "w1", "web.1")),
-            (1, change("secret.revoke", "db")),
-            (2, Event::NodeState { hostname: "w1", from: "ready", to: "down", reason: "" }.into()),
-            (60, receipt(Erasure, "db", 1, "w1", "web.1")),
-        ]);
-        assert_eq!(AuditIndex::build(records.iter()).effects[&2].text(), "1 erasure");
-    }
-
-    #[test]
-    fn a_receipt_belongs_to_the_latest_change_of_its_secret_or_service() {
-        let records = records(&[
-            (0, change("service.create", "web")),
-            (0, receipt(Delivery, "db", 1, "w1", "web.1")),
-            (1, change("secret.rotate", "db")),
-            (1, change("secret.update", "db")),
-            (1, receipt(Delivery, "db", 2, "w1", "web.1")),
-            (1, receipt(Delivery, "key", 1, "w1", "web.1")),
-            (2, receipt(Read, "db", 2, "w1", "web.1")),
-            (2, receipt(Erasure, "db", 1, "w1", "web.1")),
+            (0, receipt(Delivery, "key", 2, "w1", "web.1")),
+            (1, receipt(Read, "db", 2, "w1", "web.1")),
+            (1, receipt(Erasure, "db", 1, "w1", "web.1")),
+            (2, rotation("db", 3)),
             (60, receipt(Delivery, "db", 2, "w2", "web.1")),
+            (61, change("secret.create", "db")),
+            (61, receipt(Delivery, "db", 2, "w2", "web.1")),
         ]);
         let index = AuditIndex::build(records.iter());
-        assert_eq!((&index.effects[&1].records, index.effects[&1].text().as_str()), (&vec![2], "1 delivery"));
-        assert_eq!(index.effects[&3].text(), "1 delivery, 1 read, 1 erasure");
-        assert_eq!(index.effects.len(), 2);
+        assert_eq!(index.effects[&1].records, [2, 4, 7]);
+        assert_eq!(index.effects[&1].text(), "2 deliveries, 1 read");
+        assert_eq!(index.effects.len(), 1);
         assert_eq!(index.records_per_day, [(0, 3)].into());
+    }
+
+    #[test]
+    fn a_revocation_has_the_erasures_of_the_versions_that_existed_then() {
+        let records = records(&[
+            (0, change("secret.revoke", "db")),
+            (1, rotation("db", 2)),
+            (2, receipt(Erasure, "db", 2, "w2", "web.2")),
+            (60, receipt(Erasure, "db", 1, "w1", "web.1")),
+        ]);
+        let index = AuditIndex::build(records.iter());
+        assert_eq!((&index.effects[&1].records, index.effects.len()), (&vec![4], 1));
     }
 }

@@ -87,6 +87,12 @@ impl ServiceStatus {
         }
     }
 
+    /// Whether lists say `unknown` instead, because a task that counts as missing may well run on its silent worker.
+    pub fn is_unknown(&self, view: &ClusterView, service: &Service) -> bool {
+        !matches!(self, Self::Paused(_) | Self::RolledBack(_))
+            && members::cut_off_tasks(view, &service.id).next().is_some()
+    }
+
     /// The failure of the service. While a failed task is being replaced, this is the failure of that task.
     pub fn failure(&self) -> Option<&Failure> {
         match self {

@@ -3,13 +3,13 @@
 use clap::Args;
 use clap::Subcommand;
 use serde_json::{Value, json};
-use wardroom_api::Labeled;
+use wardroom_api::{ClusterView, Labeled};
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, RotationAction};
 use wardroom_report::{Exit, Report};
 use wardroom_view::Capabilities;
 use wardroom_view::format::count;
-use wardroom_view::rotations::{self, TaskCounts};
+use wardroom_view::rotations::{self, Progress};
 
 use crate::arguments::Inspect;
 use crate::arguments::References;
@@ -123,18 +123,23 @@ pub async fn list(list: &RotationLs, session: &mut Session) -> Result<(), Report
         rotations.retain(|rotation| !inspect::rotation::is_over(rotation));
     }
     let capabilities = session.target.capabilities();
+    let view = if rotations.iter().any(rotations::is_running) {
+        session.view(&[Kind::Service, Kind::Task]).await?
+    } else {
+        ClusterView::default()
+    };
     session.output.list(
         &rotations,
         list.quiet,
         |rotation| &rotation.id,
         inspect::rotation::document,
-        || table(&rotations, time::now_ms(), capabilities),
+        || table(&view, &rotations, time::now_ms(), capabilities),
     )
 }
 
 /// Builds the table of `rotation ls`. A Docker Swarm cannot verify deliveries, so its table counts the tasks that are
 /// running with the new version instead.
-fn table(rotations: &[v1::Rotation], now_ms: i64, capabilities: Capabilities) -> Table {
+fn table(view: &ClusterView, rotations: &[v1::Rotation], now_ms: i64, capabilities: Capabilities) -> Table {
     let tasks_heading = if capabilities.verifies_deliveries { "DELIVERED" } else { "RUNNING" };
     Table::with_rows(rotations)
         .column("ID", |rotation| crate::tasks::short_id(&rotation.id))
@@ -146,8 +151,8 @@ fn table(rotations: &[v1::Rotation], now_ms: i64, capabilities: Capabilities) ->
         })
         .column("PHASE", verdict::rotation::phase_text)
         .column(tasks_heading, |rotation| {
-            let TaskCounts { tasks, verified, .. } = rotations::task_counts(rotation);
-            format!("{verified}/{tasks}")
+            let Progress { done, watched, tasks } = rotations::progress(view, rotation);
+            format!("{}/{tasks}", done + watched)
         })
         .column("STARTED", |rotation| time::ago(rotation.started_at_ms, now_ms))
         .column("CAUSE", |rotation| rotation.cause().label())
@@ -271,7 +276,7 @@ mod tests {
             ..v1::Rotation::default()
         };
         assert_eq!(
-            table(&[rotation], 361_000, Capabilities::WARDROOM).render(),
+            table(&ClusterView::default(), &[rotation], 361_000, Capabilities::WARDROOM).render(),
             "ID             SECRET   VERSIONS   PHASE             DELIVERED   STARTED         CAUSE   BY       \
              MESSAGE\n\
              n8kdc5qz2w0x   db       - -> v3    rolling, paused   1/4         6 minutes ago   age     leader\n"

@@ -141,12 +141,10 @@ fn replica_status(view: &ClusterView, service: &v1::Service, tasks: &[&v1::Task]
     let desired_tasks = tasks.iter().filter(is_desired);
     let running_tasks =
         desired_tasks.clone().filter(|task| wardroom_view::members::is_task_running(view, task)).count();
-    let has_silent_task =
-        desired_tasks.clone().filter(|task| task.state() == TaskState::Running).count() > running_tasks;
     ReplicaStatus {
         running_tasks,
         desired_tasks: desired_tasks.count(),
-        state: if has_silent_task && matches!(status, ServiceStatus::Settled) { "unknown" } else { status.label() },
+        state: if status.is_unknown(view, service) { "unknown" } else { status.label() },
         is_done: matches!(status, ServiceStatus::Done),
         reason: status.failure().map(|failure| failure.reason.clone()),
     }

@@ -5,6 +5,13 @@ use crate::model::{ListId, Model, ScreenId};
 
 /// A one-line tip for the current screen of a demo. `None` if the user could not follow the tip at the moment.
 pub fn demo_tip(model: &Model) -> Option<&'static str> {
+    const HOUR_MS: i64 = 3_600_000;
+
+    // A new demo sets its clock back while it creates its history.
+    let is_in_the_past = model.cluster.leader().is_some_and(|leader| leader.at_ms < model.started_ms - HOUR_MS);
+    if model.is_demo && model.options.hosts_cluster && is_in_the_past {
+        return Some("The demo is replaying a month of sample history. Wait a moment");
+    }
     let is_exploring_demo = model.is_demo && model.lesson_state.is_none() && !model.is_read_only();
     // The tips name the default keys, so they may be wrong if the user has configured others.
     let has_default_keys = model.options.keys.is_empty();

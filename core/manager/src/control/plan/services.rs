@@ -181,8 +181,11 @@ impl<'a> SpecUpdate<'a> {
     fn add_replacement_steps(&self, plan: &mut Plan) {
         let count = self.count_replaced_tasks();
         if self.service.spec.run != self.new_spec.run || count > 0 {
-            let detail =
-                format!("{} replaced, {}", counted(count, "task"), describe_replacement_pace(&self.new_spec.update));
+            let pace = describe_replacement_pace(&self.new_spec.update);
+            let detail = match count {
+                0 => "no task runs now; new tasks start with the change".to_owned(),
+                _ => format!("{} replaced, {pace}", counted(count, "task")),
+            };
             add_replacement_step(plan, self.state, self.service, self.new_spec, detail);
             return;
         }

@@ -294,15 +294,14 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
 
 /// Returns the note in the last column of an audit record's row.
 ///
-/// The "changes" view hides the receipts with which workers confirm a change, so there the note sums up the receipts
-/// that this record has caused. Otherwise it is the address of a remote caller, if the screen is wide enough.
+/// The "changes" view hides the receipts with which workers confirm a change, so there the note sums up those of a
+/// rotation or a revocation. Otherwise it is the address of a remote caller, if the screen is wide enough.
 fn record_note(model: &Model, record: &AuditRecord) -> String {
     let is_narrow = model.size.width < WIDE;
     let is_changes_view = *model.screen() == ScreenId::Audit(AuditView::People);
     if is_changes_view && let Some(effects) = model.screen_cache.audit.effects.get(&record.sequence) {
-        // The log does not say what has caused a receipt, only what came before it.
         let receipts = if is_narrow { format::count(effects.records.len(), "receipt") } else { effects.text() };
-        return format!("then {receipts}");
+        return format!("{receipts} so far");
     }
     if is_narrow || !is_remote(record) {
         return String::new();
@@ -341,7 +340,7 @@ fn matches_previous_hash(model: &Model, record: &AuditRecord) -> Option<bool> {
     Some(previous.hash == record.previous)
 }
 
-/// Lists who did what and when, and the later records that this action caused, such as workers' receipts.
+/// Lists who did what and when, and the workers' receipts that belong to it.
 fn record_properties(model: &Model, record: &AuditRecord) -> Properties<'static> {
     let view = &model.cluster;
     let from = if is_remote(record) { format!(" from {}", record.from) } else { String::new() };
@@ -359,7 +358,7 @@ fn record_properties(model: &Model, record: &AuditRecord) -> Properties<'static>
         properties.push(("chain", bad("does NOT match the previous record")));
     }
     if let Some(effects) = model.screen_cache.audit.effects.get(&record.sequence) {
-        properties.extend(labelled("then", record_lines(model, &effects.records)));
+        properties.extend(labelled("since", record_lines(model, &effects.records)));
     }
     properties
 }

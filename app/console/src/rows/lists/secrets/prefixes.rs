@@ -261,7 +261,7 @@ fn is_loading(model: &Model) -> bool {
     model.cluster.left_out.all > 0
 }
 
-/// Returns a text such as `● 12 in use` for each state that the group's secrets are in, the most important first. The
+/// Returns a text such as `● 12 granted` for each state that the group's secrets are in, the most important first. The
 /// result is empty while secrets are still being loaded, because the counts would be wrong.
 pub fn state_counts(model: &Model, fold: &PrefixFold) -> Vec<Text> {
     if is_loading(model) {

@@ -94,7 +94,7 @@ pub fn secret_status(state: SecretState) -> Status {
         SecretState::Rotating => Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating"),
         SecretState::Paused => Status::new(symbol::WARNING, Tone::Warning, "paused"),
         SecretState::Unused => Status::new(symbol::WAITING, Tone::Dim, "unused"),
-        SecretState::Ok => Status::new(symbol::GOOD, Tone::Good, "in use"),
+        SecretState::Ok => Status::new(symbol::GOOD, Tone::Good, "granted"),
         SecretState::Revoked => Status::new(symbol::NOTHING, Tone::Dim, "revoked"),
     }
 }

@@ -114,7 +114,7 @@ enum VersionPhase {
     ToBeErased,
     /// A running rotation is delivering the version.
     Arriving,
-    /// The version is current, but no service uses the secret.
+    /// The version is current, but no task has it.
     Unused,
     InUse,
     /// The version is superseded, but a service has pinned it.
@@ -135,7 +135,7 @@ impl VersionPhase {
         match self {
             Self::ToBeErased => Status::new(symbol::BAD, Tone::Bad, "files remain"),
             Self::Arriving => Status::new(symbol::UNDER_WAY, Tone::Accent, "deploying"),
-            Self::Unused => Status::new(symbol::WAITING, Tone::Dim, "unused"),
+            Self::Unused => Status::new(symbol::WAITING, Tone::Dim, "current"),
             Self::InUse => Status::new(symbol::GOOD, Tone::Good, "in use"),
             Self::Pinned => Status::new(symbol::GOOD, Tone::Warning, "pinned"),
             Self::Failed => Status::new(symbol::BAD, Tone::Bad, "failed"),
@@ -227,7 +227,9 @@ fn version_phase(model: &Model, secret: &Secret, version: &Version, usage: &Vers
     if usage.is_arriving {
         return VersionPhase::Arriving;
     }
-    if is_current && model.states.state(secret, model.now_ms) == SecretState::Unused {
+    let is_unused = model.states.state(secret, model.now_ms) == SecretState::Unused
+        || model.states.files_of_secret(&secret.id).total() == 0;
+    if is_current && is_unused {
         return VersionPhase::Unused;
     }
     if is_current || usage.replaced_by.is_some() {

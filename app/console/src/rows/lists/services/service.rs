@@ -124,9 +124,7 @@ pub fn files_heading<'a>(mut grants: impl Iterator<Item = (&'a Service, &'a Gran
 }
 
 pub fn status_text(model: &Model, service: &Service, status: &ServiceStatus) -> Text {
-    // A task that counts as missing may well be running on its silent worker.
-    let is_about_update = matches!(status, ServiceStatus::Paused(_) | ServiceStatus::RolledBack(_));
-    if !is_about_update && members::cut_off_tasks(&model.cluster, &service.id).next().is_some() {
+    if status.is_unknown(&model.cluster, service) {
         return Status::new(symbol::UNKNOWN, Tone::Warning, "unknown").text();
     }
     let needs_worker = matches!(status, ServiceStatus::Waiting(_) | ServiceStatus::Failed(_));
