@@ -162,7 +162,8 @@ fn secret_item(secret: &Secret, at_ms: i64, renewal: Renewal) -> DueItem {
         at_ms,
         renewal,
         description: describe_secret_event(secret, at_ms, renewal),
-        short_description: None,
+        short_description: (renewal == Renewal::Manual && secrets::expires_at_ms(secret) != Some(at_ms))
+            .then_some("maximum age"),
         command: format!("wardroom secret rotate {}", secret.name),
         about: About::Secret(secret.id.clone()),
         operator_id: None,

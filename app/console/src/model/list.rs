@@ -140,11 +140,7 @@ impl List {
     }
 
     /// Expands the first groups, as long as their rows fit into `free_lines`. Each has a name and a number of rows.
-    pub fn open_folds_that_fit<'a>(
-        &mut self,
-        groups: impl Iterator<Item = (&'a String, usize)>,
-        mut free_lines: usize,
-    ) {
+    pub fn open_folds_that_fit<'a>(&mut self, groups: impl Iterator<Item = (&'a str, usize)>, mut free_lines: usize) {
         for (name, size) in groups {
             let Some(rest) = free_lines.checked_sub(size) else { return };
             free_lines = rest;

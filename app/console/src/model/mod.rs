@@ -26,7 +26,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use ratatui::layout::{Rect, Size};
 use wardroom_api::ClusterView;
 use wardroom_api::Labeled;
-use wardroom_api::v1::{ManagerStatus, Operator, OperatorRole};
+use wardroom_api::teams::STACK_LABEL;
+use wardroom_api::v1::{ManagerStatus, Operator, OperatorRole, Secret};
 use wardroom_api::v1::{WatchMessage, watch_message};
 use wardroom_view::attention::ClusterFinding;
 use wardroom_view::rotations;
@@ -183,6 +184,7 @@ pub struct Model {
     pub daemon_probe: Option<RequestId>,
     pub now_ms: i64,
     pub started_ms: i64,
+    pub stack_names: BTreeSet<String>,
     pub terminal: Size,
     /// The part of the terminal that the screens may use. It is narrower than `terminal` while a lesson is at the side.
     pub size: Size,
@@ -262,6 +264,15 @@ impl Model {
         let dirty = Dirty::Now;
         let address = address.to_owned();
         Self { address, terminal: size, size, now_ms, started_ms: now_ms, rebuild, dirty, ..Self::default() }
+    }
+
+    /// Splits the name of a secret into its stack and the rest. `None` if the name does not start with a stack. An
+    /// external secret has no label, but is often named after its stack.
+    pub fn split_stack<'a>(&self, secret: &'a Secret) -> Option<(&'a str, &'a str)> {
+        let name = secret.name.as_str();
+        let mut splits = name.rmatch_indices('_').map(|(index, _)| (&name[..index], &name[index + 1..]));
+        let label = secret.labels.get(STACK_LABEL);
+        splits.find(|(stack, _)| label.map_or_else(|| self.stack_names.contains(*stack), |label| label == stack))
     }
 
     /// Applies the start-up options, and derives from them whether this session may change the cluster.

@@ -182,5 +182,7 @@ fn complete_step_text(chain: &Chain<'_>, link: &Link) -> Text {
         good(symbol::GOOD)
     };
     // The path on the host consists of ids and is hard to read, so it is left to the details.
-    marker + dim(format!(" {}", chain.text_without_host_path(link)))
+    let text = chain.text_without_host_path(link);
+    // The title has the name of the stack.
+    marker + dim(format!(" {}", format::strip_stack_prefix(chain.stack(), &text)))
 }

@@ -1,7 +1,9 @@
 //! Rebuilds the rows of the current screen. This happens once before a frame or a key, and not after every message.
 
+use std::collections::BTreeSet;
+
 use wardroom_view::attention::{summarize, visible_findings_with_index};
-use wardroom_view::history;
+use wardroom_view::{format, history};
 
 use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, Rebuild};
@@ -26,6 +28,8 @@ fn rebuild_screen(model: &mut Model) {
     if std::mem::take(&mut model.cluster_changed) {
         model.problems = summarize(visible_findings_with_index(&model.cluster, &model.states, model.now_ms));
         model.broken_record = history::verify_audit_chain(&model.cluster).err();
+        let stacks: BTreeSet<&str> = model.cluster.services.values().filter_map(format::stack_name).collect();
+        model.stack_names = stacks.into_iter().map(str::to_owned).collect();
         model.activity.observe(&model.cluster, model.now_ms);
     }
 

@@ -1,16 +1,7 @@
 //! Shortens names that have a common prefix, such as `prod_ident_0006_token` and `prod_ident_0014_token`.
 
-use wardroom_api::teams::STACK_LABEL;
-use wardroom_api::v1::Secret;
-
 use super::SafeText;
 use crate::theme::symbol;
-
-/// Splits the name of a secret into its stack and the rest. `None` if the name does not start with its stack.
-pub fn split_stack(secret: &Secret) -> Option<(&str, &str)> {
-    let stack = secret.labels.get(STACK_LABEL)?;
-    Some((stack, secret.name.strip_prefix(stack)?.strip_prefix('_')?))
-}
 
 /// Shortens a name to at most `width` columns. The part before the first `_`, which is usually a stack, is abbreviated
 /// first. If that is not enough, leading words are dropped, and then the name is cut in the middle.

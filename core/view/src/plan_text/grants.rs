@@ -59,6 +59,9 @@ pub struct Route {
     /// The version that the grant pins, or 0 if it uses the current version.
     pub pinned: u32,
     pub service: String,
+    pub stack: Option<String>,
+    /// More than 1 if the route sums up others.
+    pub service_count: usize,
     pub target: String,
     /// The hostnames of the nodes that run the service's tasks.
     pub workers: Vec<String>,
@@ -91,6 +94,28 @@ pub fn routes(edits: &[GrantEdit], view: &ClusterView) -> Vec<Route> {
     routes
 }
 
+/// Replaces the unchanged routes of each stack with one.
+pub fn fold_stacks(routes: &[Route]) -> Vec<Route> {
+    let stack = |route: &Route| route.stack.clone().filter(|_| route.change == RouteChange::Unchanged);
+    let groups = routes.chunk_by(|a, b| stack(a).is_some() && stack(a) == stack(b));
+    let fold_group = |group: &[Route]| match (stack(&group[0]), group) {
+        (Some(stack), [_, _, ..]) => fold(group, |count| format!("{stack} ×{count}")),
+        _ => group[0].clone(),
+    };
+    groups.map(fold_group).collect()
+}
+
+/// Sums up routes of one secret in a single one. `label` names it, given the number of services.
+pub fn fold(routes: &[Route], label: impl Fn(&str) -> String) -> Route {
+    let first = routes[0].clone();
+    let services = BTreeSet::from_iter(routes.iter().map(|route| (&route.service, route.service_count)));
+    let service_count = services.into_iter().map(|(_, count)| count).sum();
+    let has_one_file = routes.iter().all(|route| (&route.target, route.pinned) == (&first.target, first.pinned));
+    let (target, pinned) = if has_one_file { (first.target.clone(), first.pinned) } else { ("several".to_owned(), 0) };
+    let workers = Vec::from_iter(BTreeSet::from_iter(routes.iter().flat_map(|route| route.workers.clone())));
+    Route { service: label(&format::number(service_count)), service_count, target, pinned, workers, ..first }
+}
+
 /// The places to which the secret is delivered now and that `edits` leave unchanged.
 fn unchanged_routes(view: &ClusterView, secret: &Secret, edits: &[GrantEdit]) -> Vec<Route> {
     let mut routes = Vec::new();
@@ -121,17 +146,16 @@ fn build_route(view: &ClusterView, service_name: &str, grant: &Grant, change: Ro
         Some(secret) => (&secret.name, secret.current),
         None => (&grant.secret_name, 0),
     };
-    let workers = match view.service_named(service_name) {
-        Some(service) => Vec::from_iter(worker_hostnames(view, service)),
-        None => Vec::new(),
-    };
+    let service = view.service_named(service_name);
     Route {
         secret: secret_name.clone(),
         version,
         pinned: grant.pinned,
         service: service_name.to_owned(),
+        stack: service.and_then(format::stack_name).map(str::to_owned),
+        service_count: 1,
         target: if grant.target.is_empty() { secret_name.clone() } else { grant.target.clone() },
-        workers,
+        workers: service.map_or_default(|service| Vec::from_iter(worker_hostnames(view, service))),
         change,
     }
 }

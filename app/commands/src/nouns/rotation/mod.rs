@@ -3,9 +3,9 @@
 use clap::Args;
 use clap::Subcommand;
 use serde_json::{Value, json};
-use wardroom_api::{ClusterView, Labeled};
 use wardroom_api::v1::PlanAction;
 use wardroom_api::v1::{self, Kind, RotationAction};
+use wardroom_api::{ClusterView, Labeled};
 use wardroom_report::{Exit, Report};
 use wardroom_view::Capabilities;
 use wardroom_view::format::count;

@@ -6,11 +6,11 @@ use crate::rows::binding::{Action, Binding, ENTER, ESC};
 /// The keys of the page on which the user fills in a form and confirms a change to the cluster.
 pub static OPERATION: &[Binding] = &[
     Binding::new("run", &[char_key('y')], Action::Run).bar("run it").help("run the command after reviewing its plan"),
+    Binding::new("accept", ENTER, Action::Accept).help("next field; after you type a name to confirm, run the change"),
     Binding::new("next", &[key(Code::Tab), key(Code::Down)], Action::Next)
         .bar("next field")
         .help("go to the next field, or complete a path"),
     Binding::new("previous", &[key(Code::BackTab), key(Code::Up)], Action::Previous).help("previous field"),
-    Binding::new("accept", ENTER, Action::Accept).help("next field; after you type a name to confirm, run the change"),
     Binding::new("back", ESC, Action::Back).bar("close").help("close the form without changing anything"),
     Binding::new("page-down", &[key(Code::PageDown)], Action::PageDown).help("scroll the plan down"),
     Binding::new("page-up", &[key(Code::PageUp)], Action::PageUp).help("scroll the plan up"),

@@ -256,7 +256,12 @@ impl<'a> Columns<'a> {
 
     /// Whether a column other than the selected one should be named. A few names here and there would only be noise.
     fn wants_label(&self, index: usize, granted_columns: &BTreeSet<usize>) -> bool {
+        const MIN_NAME_LINES: u16 = 3;
+
         let column = &self.visible[index];
+        if self.name_lines < MIN_NAME_LINES && self.visible.len() > FEW_GRANTS {
+            return false;
+        }
         if column.services.len() > 1 {
             return self.stack_name_width(index..index + 1) < FOLDED_NAME_WIDTH;
         }

@@ -64,8 +64,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         below(inner, upper_area.height + BLANK_LINE)
     } else {
         matrix.draw_short_legend(canvas);
-        let gap = blank_line_if(is_spacious || matrix.height() < matrix_area.height);
-        draw_edits_below_matrix(canvas, below(inner, matrix.height() + gap), model)
+        draw_edits_below_matrix(canvas, below(inner, matrix.height() + BLANK_LINE), model)
     };
 
     let selected_key = secrets.selected.as_deref().unwrap_or_default();

@@ -84,7 +84,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, secret: &Secret,
     }
 
     let (root, root_heading) =
-        if has_root { (root_label(secret, area.width), "SECRET") } else { (Text::default(), "") };
+        if has_root { (root_label(model, secret, area.width), "SECRET") } else { (Text::default(), "") };
     let trunk_width = trunk_x(&root) + CONNECTOR_WIDTH;
     let trunk_heading = format!("{root_heading:<trunk_width$}");
     let file_heading = files_heading(readers.iter().map(|reader| (reader.service, reader.grant)));
@@ -122,8 +122,8 @@ fn reader_counts(readers: &[Reader<'_>], people: &[Person]) -> Text {
     dim(format!("{}, {}{people}", format::count(services.len(), "service"), format::count(tasks.len(), "task")))
 }
 
-fn root_label(secret: &Secret, screen_width: u16) -> Text {
-    let name = names::split_stack(secret).map_or(secret.name.as_str(), |(_, name)| name);
+fn root_label(model: &Model, secret: &Secret, screen_width: u16) -> Text {
+    let name = model.split_stack(secret).map_or(secret.name.as_str(), |(_, name)| name);
     let name = names::shortened(name, usize::from(screen_width) * 3 / 10);
     plain(" ") + strong(name) + " ".into() + current_version(secret) + " ".into()
 }

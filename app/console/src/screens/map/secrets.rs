@@ -8,7 +8,7 @@ use wardroom_api::v1::{Secret, Version, VersionState};
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::{ErasureStatus, swarm};
 use wardroom_view::due::{self, Renewal};
-use wardroom_view::{Capabilities, format, managers, secrets, sources, time};
+use wardroom_view::{Capabilities, format, managers, members, secrets, sources, time};
 
 use super::{DrawContext, first_steps, running_rotation};
 use crate::model::{ListId, Model};
@@ -26,6 +26,7 @@ use crate::widgets::{Text, bad, below, dim, plain, to_u16};
 const MAX_NAMES_MEASURED: usize = 60;
 /// The width that a row needs in addition to the secret's name, for margins, gaps and the symbols for its files.
 const ROW_PADDING: usize = 9;
+const MAX_WORKERS_WITH_TASKS: usize = 6;
 const MIN_COLUMN_WIDTH: u16 = 23;
 const MAX_COLUMN_WIDTH: u16 = 44;
 /// The width of the labels, such as `granted to`, in the details of the secret that is selected beside the map.
@@ -44,7 +45,7 @@ fn list_height(model: &Model) -> u16 {
     if memory::omitted_count(model) > 0 { height.saturating_add(1) } else { height }
 }
 
-/// Returns the width of the list of secrets beside the map: about a quarter of the screen, and up to a third if the
+/// Returns the width of the list of secrets beside the map: about a quarter of the screen, and more if the
 /// names are long.
 pub fn column_width(model: &Model, screen_width: u16) -> u16 {
     if model.first_steps().is_some() {
@@ -55,8 +56,10 @@ pub fn column_width(model: &Model, screen_width: u16) -> u16 {
     let longest_name = secrets.map(|secret| secret.name.len()).max().unwrap_or(0);
 
     let quarter = screen_width / 4 + 2 * MARGIN;
-    let third = screen_width / 3 + 2 * MARGIN;
-    let preferred_width = to_u16(longest_name + ROW_PADDING).clamp(quarter, third);
+    // Many workers are drawn without their tasks, and so need less width.
+    let has_many_workers = members::workers(&model.cluster).nth(MAX_WORKERS_WITH_TASKS).is_some();
+    let max_width = if has_many_workers { screen_width * 2 / 5 } else { screen_width / 3 } + 2 * MARGIN;
+    let preferred_width = to_u16(longest_name + ROW_PADDING).clamp(quarter, max_width);
     preferred_width.clamp(MIN_COLUMN_WIDTH, MAX_COLUMN_WIDTH)
 }
 

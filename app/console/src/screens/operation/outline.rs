@@ -62,17 +62,21 @@ fn files(view: &ClusterView, outline: &Outline, width: usize, height: usize) -> 
     let mut stems =
         vec![wire(old_name.clone(), symbol::BROKEN_RULE, line), wire(new_name.clone(), symbol::RULE, accent)];
     stems.resize(branches.len() + 1, plain("").padded(names_width));
-    let beside: Vec<Text> = stems.into_iter().zip(table(&branches, true, true)).map(|(stem, row)| stem + row).collect();
-    if beside.iter().all(|row| row.width() <= width) {
-        return beside;
-    }
-
-    // Long names go above the branches, and so does a path that all of them share.
-    let mut lines = if names_in_line.width() <= width { vec![names_in_line] } else { vec![old_name, new_name] };
     let has_one_path = outline.files.iter().all(|file| file.path == outline.files[0].path);
-    if has_one_path {
-        lines.push(dim("in ") + path_text(&outline.files[0].path));
+    let beside = |shows_paths| -> Option<Vec<Text>> {
+        let rows = stems.iter().zip(table(&branches, true, shows_paths)).map(|(stem, row)| stem.clone() + row);
+        Some(Vec::from_iter(rows)).filter(|rows| rows.iter().all(|row| row.width() <= width))
+    };
+    if let Some(lines) = beside(true) {
+        return lines;
     }
+    // A path that all branches share gets a line of its own. If that is not enough, so do the names.
+    let path_line = has_one_path.then(|| dim("the file stays ") + path_text(&outline.files[0].path));
+    if let Some(lines) = beside(false).filter(|lines| has_one_path && lines.len() < height) {
+        return lines.into_iter().chain(path_line).collect();
+    }
+    let mut lines = if names_in_line.width() <= width { vec![names_in_line] } else { vec![old_name, new_name] };
+    lines.extend(path_line);
     let branches = self::branches(view, &outline.files, height.saturating_sub(lines.len()), width);
     lines.extend(table(&branches, false, !has_one_path).into_iter().skip(1));
     lines
@@ -101,6 +105,10 @@ fn branches(view: &ClusterView, files: &[StableFile], max_count: usize, width: u
         |a: &&StableFile, b: &&StableFile| files.len() > max_count && a.stack.is_some() && a.stack == b.stack;
     let groups: Vec<&[&StableFile]> = sorted.chunk_by(is_same_stack).collect();
 
+    // One stack says little about many.
+    if groups.len() > max_count && max_count <= MIN_FILES_HEIGHT {
+        return vec![branch(view, &sorted, Some("services"), width)];
+    }
     let (listed, others) = groups.split_at(rows_that_fit(groups.len(), max_count));
     let others = others.concat();
     let mut branches: Vec<Branch> = listed.iter().map(|group| branch(view, group, None, width)).collect();

@@ -90,7 +90,7 @@ pub fn lay_out(model: &Model, page: &OperationPage, width: usize, height: usize)
     let outlined_steps = if is_small && checks.is_empty() { Vec::new() } else { outlined_steps };
     let detailed_steps: Vec<&PlanLine> = outlined_steps.iter().copied().chain(&steps.details).collect();
     if !detailed_steps.is_empty() {
-        details.extend([Text::default(), strong("In detail")]);
+        details.extend([Text::default(), section_title("In detail", width)]);
         details.extend(step_lines(detailed_steps, loss_heading(page), width));
     }
     details.extend(names_behind_counts(checks.iter().chain(outlined_steps).chain(&steps.counting_lines), width));
@@ -275,11 +275,13 @@ fn what_will_remain_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> P
         items.push(good(symbol::GOOD) + dim(" no known backup or running program has the value"));
     }
 
-    let title = strong("What will remain ");
+    [vec![section_title("What will remain", width)], items].concat()
+}
+
+fn section_title(title: &str, width: usize) -> Text {
+    let title = strong(format!("{title} "));
     let rule = horizontal_rule(width.saturating_sub(title.width()), Tone::Line);
-    let mut part = vec![title + rule];
-    part.extend(items);
-    part
+    title + rule
 }
 
 /// A step may stand for many objects and give only their number. This lists the names of those objects, under a heading
@@ -287,7 +289,7 @@ fn what_will_remain_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> P
 fn names_behind_counts<'a>(steps: impl Iterator<Item = &'a PlanLine>, width: usize) -> Vec<Text> {
     let mut lines = Vec::new();
     for step in steps.filter(|step| !step.names.is_empty()) {
-        lines.extend([Text::default(), plain(&step.subject) + dim(":")]);
+        lines.extend([Text::default(), section_title(&step.subject, width)]);
         lines.extend(names_by_prefix(&summary::short_names(step), width));
     }
     lines
@@ -306,7 +308,11 @@ fn names_by_prefix(names: &[&str], width: usize) -> Vec<Text> {
         suffixes_by_prefix.entry(prefix).or_default().push(suffix);
     }
 
-    let indent = column_width(suffixes_by_prefix.keys().map(|prefix| prefix.len()), MAX_SUBJECT_WIDTH);
+    let head = |prefix: &str, count: usize| {
+        plain(prefix.trim_end_matches(['_', '.'])) + dim(format!(" {}{}", symbol::TIMES, number(count)))
+    };
+    let head_widths = suffixes_by_prefix.iter().map(|(prefix, suffixes)| head(prefix, suffixes.len()).width());
+    let indent = column_width(head_widths, MAX_SUBJECT_WIDTH);
     let has_two_names_per_prefix = names.len() >= 2 * suffixes_by_prefix.len();
     if !has_two_names_per_prefix || indent > width / 2 {
         return wrap_styled(&names.join(", "), width, Tone::Dim);
@@ -314,7 +320,7 @@ fn names_by_prefix(names: &[&str], width: usize) -> Vec<Text> {
     let mut lines = Vec::new();
     for (prefix, suffixes) in suffixes_by_prefix {
         let paragraph = wrap_styled(&suffixes.join(", "), width - indent, Tone::Dim);
-        lines.extend(hanging_indent(plain(prefix), indent, paragraph));
+        lines.extend(hanging_indent(head(prefix, suffixes.len()), indent, paragraph));
     }
     lines
 }

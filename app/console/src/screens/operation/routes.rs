@@ -12,8 +12,8 @@ use crate::screens::parts::layout::rows_that_fit;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, accent, bad, dim, heading, plain, strong, styled};
 
-/// The numbers of lines that the diagram tries to spend on grants that the operation does not change.
-const UNCHANGED_LINES: [usize; 3] = [12, 3, 2];
+/// The most lines that the diagram spends on grants that the operation does not change.
+const MAX_UNCHANGED_LINES: usize = 12;
 /// The minimum width of the horizontal line between two columns in the diagram of grants, with the spaces around it.
 const WIRE_WIDTH: usize = 5;
 /// The extra width of the line after a secret's name, for the `┬` at which it splits into one line for each grant.
@@ -36,7 +36,7 @@ impl Columns {
     fn fit(routes: &[Route], width: usize) -> Option<Self> {
         let secret_label_width = max_width(routes, |route| secret_label(route).width()).max("SECRET".len());
         let secret = secret_label_width + JUNCTION_WIDTH + WIRE_WIDTH;
-        let service = max_width(routes, |route| route.service.len()).max("SERVICE".len()) + WIRE_WIDTH;
+        let service = max_width(routes, |route| plain(&route.service).width()).max("SERVICE".len()) + WIRE_WIDTH;
         let file = max_width(routes, |route| plain(file_label(route)).width()).max("FILE".len()) + WIRE_WIDTH;
         // The wires grow with the room, but leave most of it to the names of the workers.
         let stretch = width.checked_sub(secret + service + file + MIN_WORKERS_WIDTH)? / 5;
@@ -75,7 +75,9 @@ pub fn preview(model: &Model, page: &OperationPage) -> Vec<Route> {
 
 /// Returns the diagram with as many of the unchanged grants as fit into `height` lines.
 pub fn fit(routes: &[Route], width: usize, height: usize) -> Vec<Text> {
-    let mut diagrams = UNCHANGED_LINES.into_iter().map(|max_unchanged| lines(routes, width, max_unchanged));
+    let is_long = routes.len() >= height.min(MAX_UNCHANGED_LINES);
+    let routes = if is_long { &grants::fold_stacks(routes) } else { routes };
+    let mut diagrams = (1..=MAX_UNCHANGED_LINES).rev().map(|max_unchanged| lines(routes, width, max_unchanged));
     let changed = &routes[routes.iter().take_while(|route| route.change == RouteChange::Unchanged).count()..];
     diagrams.find(|lines| lines.len() <= height).unwrap_or_else(|| lines(changed, width, 0))
 }
@@ -90,11 +92,16 @@ fn lines(routes: &[Route], width: usize, max_unchanged: usize) -> Vec<Text> {
         return Vec::new();
     }
     let unchanged_count = routes.iter().filter(|route| route.change == RouteChange::Unchanged).count();
-    let hidden_count = unchanged_count - rows_that_fit(unchanged_count, max_unchanged);
-    let visible_routes = &routes[hidden_count..];
-    let Some(columns) = Columns::fit(visible_routes, width) else {
-        let by_secret = visible_routes.chunk_by(|a, b| a.secret == b.secret);
-        return by_secret.flat_map(|routes| tree(routes, hidden_count, width)).collect();
+    let mut routes = routes.to_vec();
+    let hidden = rows_that_fit(unchanged_count, max_unchanged)..unchanged_count;
+    if !hidden.is_empty() {
+        let more = if hidden.start == 0 { "" } else { " more" };
+        let summary = grants::fold(&routes[hidden.clone()], |count| format!("{count}{more} with it"));
+        routes.splice(hidden, [summary]);
+    }
+    let by_secret = routes.chunk_by(|a, b| a.secret == b.secret);
+    let Some(columns) = Columns::fit(&routes, width) else {
+        return by_secret.flat_map(|routes| tree(routes, width)).collect();
     };
 
     let mut lines = vec![
@@ -103,13 +110,9 @@ fn lines(routes: &[Route], width: usize, max_unchanged: usize) -> Vec<Text> {
             + heading("FILE").padded(columns.file)
             + heading("WORKERS"),
     ];
-    for group in visible_routes.chunk_by(|a, b| a.secret == b.secret) {
+    for group in by_secret {
         for (index, route) in group.iter().enumerate() {
             lines.push(secret_column(route, index, group.len(), &columns) + other_columns(route, &columns));
-            if index == 0 && hidden_count > 0 {
-                let branch = plain("").padded(columns.junction_x()) + styled(symbol::BRANCH, Tone::Line);
-                lines.push(branch.padded(columns.secret) + dim(format!("{} more", format::number(hidden_count))));
-            }
         }
     }
     lines
@@ -182,7 +185,7 @@ fn workers(route: &Route, width: usize) -> Text {
     let hostnames = route.workers.join(", ");
     let workers = if hostnames.is_empty() {
         dim("none yet")
-    } else if hostnames.len() + note.width() <= width {
+    } else if hostnames.len() + note.width() <= width && route.service_count == 1 {
         styled(hostnames, if route.change == RouteChange::Unchanged { Tone::Dim } else { Tone::Plain })
     } else {
         dim(format::count(route.workers.len(), "worker"))
@@ -191,13 +194,9 @@ fn workers(route: &Route, width: usize) -> Text {
 }
 
 /// Draws a secret, and below it a branch for each of its grants. This is for names that are too long for the columns.
-fn tree(routes: &[Route], hidden_count: usize, width: usize) -> Vec<Text> {
+fn tree(routes: &[Route], width: usize) -> Vec<Text> {
     let mut lines = vec![secret_label(&routes[0])];
-    if hidden_count > 0 {
-        let more = dim(format!("{} more have it", format::number(hidden_count)));
-        lines.push(styled(format!("  {}", symbol::BRANCH), Tone::Line) + more);
-    }
-    let name_width = max_width(routes, |route| route.service.len()) + WIRE_WIDTH;
+    let name_width = max_width(routes, |route| plain(&route.service).width()) + WIRE_WIDTH;
     for (index, route) in routes.iter().enumerate() {
         let branch = if index + 1 == routes.len() { symbol::LAST_BRANCH } else { symbol::BRANCH };
         let start = styled(format!("  {branch}"), wire_tone(route));

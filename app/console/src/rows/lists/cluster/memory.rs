@@ -22,7 +22,7 @@ use crate::rows::lists::actions;
 use crate::rows::lists::secrets::{search, secret};
 use crate::rows::{Cell, Description, Destination, Selection, Table, cells};
 use crate::theme::symbol;
-use crate::widgets::{Column, SafeText, Text, dim, names, plain};
+use crate::widgets::{Column, SafeText, Text, dim, plain};
 
 /// If more secrets than this are in memory, the list groups them by name prefix. This is also the maximum number of
 /// groups. With more groups, grouping does not help, so the secrets are listed one by one after all.
@@ -317,7 +317,7 @@ fn table(model: &Model) -> Table<'_> {
         None => Some(secret_cells(model, model.cluster.secrets.get(key)?, has_stacks)),
     })
     .grouped(move |key| {
-        let (stack, _) = names::split_stack(model.cluster.secrets.get(key)?)?;
+        let (stack, _) = model.split_stack(model.cluster.secrets.get(key)?)?;
         has_stacks.then(|| stack.to_owned())
     })
     .with_empty_hint("none", 'n', "to add")
@@ -329,7 +329,7 @@ fn has_stack_headings(model: &Model) -> bool {
     let mut secrets = list.keys.iter().take(ROWS_MAX).filter_map(|id| model.cluster.secrets.get(id));
     list.sort.is_none()
         && model.screen_cache.map.groups.is_empty()
-        && secrets.any(|secret| secret.name.len() > NAME_WIDTH_MAX && names::split_stack(secret).is_some())
+        && secrets.any(|secret| secret.name.len() > NAME_WIDTH_MAX && model.split_stack(secret).is_some())
 }
 
 fn group_cells(model: &Model, group: &SecretGroup) -> Vec<Cell> {
@@ -340,8 +340,8 @@ fn group_cells(model: &Model, group: &SecretGroup) -> Vec<Cell> {
 }
 
 fn secret_cells(model: &Model, secret: &Secret, has_stacks: bool) -> Vec<Cell> {
-    let name = match names::split_stack(secret) {
-        Some((_, name)) if has_stacks => plain(format!(" {name}")),
+    let name = match model.split_stack(secret) {
+        Some((_, name)) if has_stacks => plain(format!("  {name}")),
         _ if secret.name.starts_with(CONFIG_PREFIX) => dim(CONFIG_PREFIX) + plain(display_name(&secret.name)),
         _ => plain(&secret.name),
     };

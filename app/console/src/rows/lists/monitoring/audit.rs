@@ -287,9 +287,15 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
     // The count has a column of its own, so that a long sentence cannot push it out.
     let is_open = model.list(ListId::Audit).is_some_and(|list| list.open_folds.contains(key));
     let arrow = if is_open { symbol::DOWN } else { symbol::RIGHT };
-    let hint = if is_open { ": enter hides them" } else { ": enter shows them" };
-    let others = accent(format!("{arrow} {} more", format::number(sequences.len() - 1)));
-    Some(vec![time, who, what, others + dim(if model.size.width < WIDE { "" } else { hint })])
+    let mut others = accent(format!("{arrow} {} more", format::number(sequences.len() - 1)));
+    if !is_open && model.size.width >= WIDE {
+        let records = sequences[1..].iter().take(RECORDS_LISTED).filter_map(|sequence| model.record(*sequence));
+        let mut names: Vec<String> =
+            records.map(|record| history::describe_record(&model.cluster, record).object.to_string()).collect();
+        names.dedup();
+        others = others + dim(format!(": {}", names.join(", ")));
+    }
+    Some(vec![time, who, what, others])
 }
 
 /// Returns the note in the last column of an audit record's row.

@@ -50,13 +50,17 @@ const HOURS_PER_WEEK: usize = 7 * 24;
 const WEEKS: usize = 13;
 /// The width of a date on the axis, including the gap after it.
 const DATE_WIDTH: usize = 8;
-/// The part of the screen's width that is reserved for the text columns. The time line gets the rest.
-const TEXT_WIDTH: usize = 78;
+/// The width of the margins, the gaps and the column `WHEN`.
+const FIXED_WIDTH: usize = 20;
 
 /// Whether an item that is due at `at_ms` has to be renewed by hand soon, or is overdue. It is false for items that are
 /// renewed automatically.
 pub fn is_soon(model: &Model, at_ms: i64, renewal: Renewal) -> bool {
     renewal == Renewal::Manual && at_ms.saturating_sub(model.now_ms) < WARNING_PERIOD_MS
+}
+
+fn short_description(due: &DueItem) -> &str {
+    due.short_description.unwrap_or(&due.description)
 }
 
 fn find_due<'a>(model: &'a Model, key: &str) -> Option<&'a DueItem> {
@@ -72,7 +76,11 @@ struct TimeLine {
 
 impl TimeLine {
     fn of(model: &Model) -> Self {
-        let available_width = usize::from(model.size.width).saturating_sub(TEXT_WIDTH);
+        let items = model.screen_cache.calendar.items.iter();
+        let name_width = items.clone().map(|due| due.name.len()).max().unwrap_or(0);
+        let description_width = items.map(|due| short_description(due).len()).max().unwrap_or(0);
+        let available_width =
+            usize::from(model.size.width).saturating_sub(FIXED_WIDTH + name_width + description_width);
         Self { now_ms: model.now_ms, cells_per_week: (available_width / WEEKS).clamp(2, 10) }
     }
 
@@ -113,6 +121,8 @@ impl TimeLine {
         let due_cell = self.cell_index(due.at_ms);
         let length = due_cell.min(last_cell);
         let bar = match due.renewal {
+            // Only what needs attention has a colour.
+            Renewal::Manual if tone == Tone::Good => line(symbol::FULL.to_string().repeat(length)),
             Renewal::Manual => styled(symbol::FULL.to_string().repeat(length), tone),
             Renewal::Automatic { .. } => line(symbol::EMPTY.to_string().repeat(length)),
         };
@@ -152,9 +162,7 @@ pub fn table(model: &Model) -> Table<'_> {
         .with(Column::new("NAME"), |due| plain(&due.name))
         .with(Column::new(time_line.axis()), move |due| time_line.bar(due, urgency_tone(model, due)).by_time(due.at_ms))
         .with(Column::new("WHEN"), |due| time_left_text(model, due).by_time(due.at_ms))
-        .with_if(shows_description, Column::new("WHAT").optional(1), |due| {
-            dim(due.short_description.unwrap_or(&due.description))
-        })
+        .with_if(shows_description, Column::new("WHAT").optional(1), |due| dim(short_description(due)))
         .into_columns_and_cell_builder();
     Table::new(columns, || rows(model), move |key| find_due(model, key).map(&cells))
         .grouped(|key| Some(group_heading(find_due(model, key)?).to_owned()))

@@ -11,6 +11,7 @@ use wardroom_view::secrets::SecretState;
 use super::secret::{SecretColumn, due_cell, files_cell, secret_status};
 use crate::model::list::PrefixFold;
 use crate::model::secret_order::Entry;
+use crate::model::size::WIDEST;
 use crate::model::{List, ListId, Model, group_key, group_name};
 use crate::rows::Cell;
 use crate::theme::{Tone, symbol};
@@ -48,13 +49,35 @@ pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
     }
     let Some(parts) = split_by_prefix(model.secrets.entries(), 0..model.secrets.ids.len()) else { return false };
 
+    let is_new = list.selected.is_none();
+    if is_new {
+        let small_folds = parts.iter().filter_map(|part| match part {
+            Part::Fold(prefix, range) if range.len() <= UNFOLDED_SECRETS_MAX => Some((*prefix, range.len())),
+            _ => None,
+        });
+        list.open_folds_that_fit(small_folds, lines_for_rows(model).saturating_sub(parts.len()));
+    }
     let selected = list.selected.as_ref().and_then(|id| model.cluster.secrets.get(id));
     let selected_name = selected.map_or_default(|secret| secret.name.to_lowercase());
     let mut builder = RowBuilder { model, list, selected_name, keys: Vec::new() };
     builder.add_parts(parts, 0);
     let keys = builder.keys;
     list.set_keys(keys, model.secrets.ids.len() - model.secrets.config_count());
+    // Most keys need a secret.
+    if is_new && list.keys.first().is_some_and(|key| list.open_folds.contains(key)) {
+        list.select_at(1);
+    }
     true
+}
+
+/// The lines that the list may fill at first. A tall screen keeps some for a preview, unless that fits beside the list.
+fn lines_for_rows(model: &Model) -> usize {
+    const OTHER_LINES: u16 = 7;
+    const PREVIEW_LINES: u16 = 12;
+
+    let height = model.size.height.saturating_sub(OTHER_LINES);
+    let has_preview_below = model.size.width < WIDEST && height >= 2 * PREVIEW_LINES;
+    usize::from(if has_preview_below { height - PREVIEW_LINES } else { height })
 }
 
 /// One row in a list of secrets that is grouped by name prefix. The numbers are positions in the list of all secrets,
@@ -254,7 +277,11 @@ fn indent(depth: usize) -> Text {
 
 /// Returns the size of a group of secrets, such as `244 secrets`, or `244+ secrets` while some are still being loaded.
 pub fn count_text(model: &Model, fold: &PrefixFold) -> String {
-    format!("{}{} secrets", format::number(fold.count), if is_loading(model) { "+" } else { "" })
+    format!("{} secrets", count_label(model, fold))
+}
+
+fn count_label(model: &Model, fold: &PrefixFold) -> String {
+    format!("{}{}", format::number(fold.count), if is_loading(model) { "+" } else { "" })
 }
 
 fn is_loading(model: &Model) -> bool {
@@ -281,7 +308,7 @@ pub fn state_counts(model: &Model, fold: &PrefixFold) -> Vec<Text> {
 /// number, and the state column only their most important state.
 pub fn fold_cell(model: &Model, fold: &PrefixFold, column: SecretColumn) -> Cell {
     match column {
-        SecretColumn::Name => (fold_name(model, fold) + dim(format!(" {}", count_text(model, fold)))).into(),
+        SecretColumn::Name => (fold_name(model, fold) + dim(format!(" {}", count_label(model, fold)))).into(),
         _ if is_loading(model) => Text::default().into(),
         SecretColumn::State => state_counts(model, fold).into_iter().next().unwrap_or_default().into(),
         SecretColumn::Due => due_cell(model, fold.due),

@@ -21,7 +21,7 @@ use crate::rows::lists::secrets::{prefixes, search};
 use crate::rows::{Cell, Description, Destination, Selection, Status, Table};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
-use crate::widgets::{Column, Text, accent, dim, good, names, plain, strong, styled, warning};
+use crate::widgets::{Column, Text, accent, dim, good, plain, strong, styled, warning};
 
 /// The maximum number of symbols for the files of one secret.
 const FILE_DOTS: usize = 6;
@@ -229,7 +229,7 @@ pub fn own_team(model: &Model) -> Option<&Team> {
 /// Returns the stack with which a name starts, or else its first word, such as `prod.`, if another secret begins with
 /// it too. The separator is included.
 pub fn shared_prefix<'a>(model: &Model, secret: &'a Secret) -> Option<&'a str> {
-    if let Some((stack, _)) = names::split_stack(secret) {
+    if let Some((stack, _)) = model.split_stack(secret) {
         return Some(&secret.name[..=stack.len()]);
     }
     let name = display_name(&secret.name);
@@ -312,7 +312,7 @@ fn used_by_text(model: &Model, secret: &Secret) -> Text {
     }
     let services = plain(format::count(count, "service"));
     if model.size.width >= WIDEST
-        && let Some((stack, _)) = names::split_stack(secret)
+        && let Some((stack, _)) = model.split_stack(secret)
         && names.split(", ").all(|name| format::strip_stack_prefix(Some(stack), name) != name)
     {
         return services + dim(format!(" of {stack}"));

@@ -234,7 +234,7 @@ fn set_rows(model: &Model, id: ListId, list: &mut List, max_rows: usize) {
     }
 
     if previous_selection.is_none() {
-        let sizes = model.screen_cache.stacks.iter().map(|(name, stack)| (name, stack.services.len()));
+        let sizes = model.screen_cache.stacks.iter().map(|(name, stack)| (name.as_str(), stack.services.len()));
         let closed_height = list.total - sizes.clone().map(|(_, size)| size).sum::<usize>();
         list.open_folds_that_fit(sizes, usize::from(model.size.height / 2).saturating_sub(closed_height));
     }

@@ -134,7 +134,10 @@ fn stack_summary(model: &Model, tasks: &[&Task]) -> Vec<Text> {
     let total: usize = tasks.iter().map(|task| task.files.len()).sum();
     let files = match total {
         0 => Text::default(),
-        _ if verified == total => dim(format!("{} ", secrets::verified_label(&model.cluster))) + good(symbol::GOOD),
+        _ if verified == total => {
+            good(symbol::GOOD)
+                + plain(format!(" {} {}", format::number(total), secrets::verified_label(&model.cluster)))
+        }
         _ => plain(format!("{} of {}", format::number(verified), format::number(total))),
     };
     vec![state, dim(format::count(workers.len(), "worker")), files]

@@ -1,13 +1,15 @@
 //! Describes the list on the Why screen, which explains why a program does or does not have a secret. Each row is a
 //! chain of steps, from the grant to the program reading the file, and ends at the first step that fails.
 
+use std::collections::BTreeSet;
+
 use wardroom_api::ClusterView;
 use wardroom_view::format;
 use wardroom_view::why::{self, Link, Step, StepResult, TaskChain, Why};
 
 use crate::input::char_key;
 use crate::model::screen_cache::ScreenCache;
-use crate::model::{ListId, Model, ScreenId};
+use crate::model::{ListId, Model, ScreenId, group_name};
 use crate::operations::GrantCell;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::by_stack::{self, ByStack};
@@ -88,6 +90,10 @@ impl Chain<'_> {
             }
         }
         self.links.iter().copied().find(|link| link.uses_earlier_version())
+    }
+
+    pub fn stack(&self) -> Option<&str> {
+        format::stack_name(self.view.service_named(self.service)?)
     }
 
     pub fn is_unverified(&self, link: &Link) -> bool {
@@ -233,12 +239,31 @@ fn stack_of_pair(model: &Model, pair_index: usize) -> Option<&str> {
 fn stack_summary(model: &Model, stack: &str) -> Vec<Text> {
     let chains = chains_of_pairs(model, |index| stack_of_pair(model, index) == Some(stack));
     let total = format::number(chains.len());
-    let text = match chains.iter().filter(|chain| chain.problem().is_some()).count() {
-        0 => good(symbol::GOOD) + dim(format!(" {total} of {total} complete")),
-        count => bad(format!("{} {count} of {total} incomplete", symbol::BAD)),
+    let incomplete_count = chains.iter().filter(|chain| chain.problem().is_some()).count();
+    if incomplete_count > 0 {
+        // The second column may be dropped.
+        return vec![Text::default(), bad(format!("{} {incomplete_count} of {total} incomplete", symbol::BAD))];
+    }
+    let cell = |steps: &[Step]| {
+        let links: Vec<_> = chains
+            .iter()
+            .filter_map(|chain| Some((chain, *chain.links.iter().rfind(|link| steps.contains(&link.step))?)))
+            .collect();
+        let (first_chain, first_link) = links.first()?;
+        let texts: BTreeSet<&String> = links.iter().map(|(_, link)| &link.short_text).collect();
+        let is_confirmed =
+            |(chain, link): &&(&Chain<'_>, &Link)| link.result == StepResult::Passed && !chain.is_unverified(link);
+        let confirmed_count = links.iter().filter(is_confirmed).count();
+        let marker = if confirmed_count == chains.len() { good(symbol::GOOD) } else { dim(symbol::NOTHING) };
+        let confirmed = format!(" {} of {total}", format::number(confirmed_count));
+        Some(match first_link.step {
+            Step::Read if confirmed_count > 0 => marker + plain(format!("{confirmed} read")),
+            _ if texts.len() == 1 && links.len() == chains.len() => link_cell(first_chain, first_link),
+            Step::Assignment => marker + plain(format!(" {}", format::count(texts.len(), "worker"))),
+            _ => marker + plain(confirmed),
+        })
     };
-    // The second column may be dropped, and has nothing to say about a whole stack.
-    vec![Text::default(), text]
+    STEPS_BY_COLUMN.into_iter().map_while(cell).collect()
 }
 
 fn chain_row(chain: Chain<'_>) -> Row<'_> {
@@ -286,6 +311,10 @@ fn link_cell(chain: &Chain<'_>, link: &Link) -> Text {
 /// Stores in `row` the service, the secret and the task that this row of the Why screen is about.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     let ScreenId::Why { pairs, .. } = model.screen() else { return };
+    if group_name(row.key).is_some() {
+        // Stacks are listed only for several services, which then share the secret.
+        row.secret = pairs.first().and_then(|pair| model.cluster.secrets.get(&pair.secret_id));
+    }
     let Some(RowKey { pair_index, task_id }) = RowKey::parse(row.key) else { return };
     let Some(pair) = pairs.get(pair_index) else { return };
     row.service = model.cluster.services.get(&pair.service_id);

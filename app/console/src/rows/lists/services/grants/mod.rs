@@ -23,7 +23,7 @@ use crate::rows::lists::secrets::readers::{self, Reader};
 use crate::rows::lists::secrets::search;
 use crate::rows::lists::services::service;
 use crate::rows::{Columns, Description, Destination, Row, Selection, Table};
-use crate::widgets::{Column, Text, dim, names, plain};
+use crate::widgets::{Column, Text, dim, plain};
 
 /// The grant matrix lists at most this many secrets that no service may read. The user can find the others with a
 /// filter.
@@ -149,7 +149,7 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     }
     let mut granted = index.services.keys().filter_map(|id| model.cluster.secrets.get(id));
     if index.services.len() >= SECRETS_TO_GROUP_MIN
-        || granted.any(|secret| secret.name.len() > NAME_WIDTH_MAX && names::split_stack(secret).is_some())
+        || granted.any(|secret| secret.name.len() > NAME_WIDTH_MAX && model.split_stack(secret).is_some())
     {
         group_by_prefix(model, index);
     }
@@ -159,7 +159,7 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
 fn group_by_prefix(model: &Model, index: &mut GrantIndex) {
     let mut ids_by_prefix: BTreeMap<&str, Vec<String>> = BTreeMap::new();
     for secret in secrets_by_name(model, index.services.keys()) {
-        if let Some(prefix) = name_prefix(secret) {
+        if let Some(prefix) = name_prefix(model, secret) {
             ids_by_prefix.entry(prefix).or_default().push(secret.id.clone());
         }
     }
@@ -171,9 +171,9 @@ fn group_by_prefix(model: &Model, index: &mut GrantIndex) {
 
 /// Returns the prefix by which a secret is grouped, including the separator. If the name starts with the name of the
 /// secret's stack, as in `shop_db_password`, that is the prefix. Otherwise it is the first word of the name.
-fn name_prefix(secret: &Secret) -> Option<&str> {
+fn name_prefix<'a>(model: &Model, secret: &'a Secret) -> Option<&'a str> {
     let name = &secret.name;
-    let separator_index = match names::split_stack(secret) {
+    let separator_index = match model.split_stack(secret) {
         Some((stack, _)) => stack.len(),
         None => name.find(['.', '_', '-', '/'])?,
     };
@@ -281,7 +281,7 @@ fn granted_keys(model: &Model, list: &mut List) -> Vec<String> {
     let mut keys: Vec<String> = ungrouped.into_iter().map(|secret| secret.id.clone()).collect();
     if list.selected.is_none() {
         let free_lines = usize::from(model.size.height * 3 / 8).saturating_sub(keys.len() + index.groups.len() + 1);
-        list.open_folds_that_fit(index.groups.iter().map(|(prefix, ids)| (prefix, ids.len())), free_lines);
+        list.open_folds_that_fit(index.groups.iter().map(|(prefix, ids)| (prefix.as_str(), ids.len())), free_lines);
     }
     for (prefix, ids) in &index.groups {
         let key = group_key(prefix);
