@@ -72,6 +72,12 @@ fn only_the_majority_side_of_a_partition_accepts_writes() {
     });
     machines.named(&leader).run(&["secret", "ls"]).refused(6, &[NO_LEADER]);
     assert!(machines.named(&leader).run(&["secret", "ls", "--stale"]).ok().contains("before"));
+    for (command, text) in [(&["status"][..], "1 of 3 reachable"), (&["raft", "status"], "lost")] {
+        until("the disconnected leader shows what it knows", || {
+            let status = machines.named(&leader).run(command);
+            (status.code == 6 && status.out.contains(text)).then_some(())
+        });
+    }
 
     machines.namespaces.heal(&alone, &others);
     until("the reconnected manager has caught up", || {

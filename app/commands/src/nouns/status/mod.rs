@@ -72,9 +72,10 @@ pub struct ClusterStatus {
 /// Reads the cluster's state from the connected manager, and works out its findings. This works even if the cluster has
 /// no leader: it then sets `session.stale`, which allows outdated answers.
 pub async fn read(session: &mut Session) -> Result<ClusterStatus, Report> {
-    let status = session.status().await?;
+    let mut status = session.status().await?;
     session.stale = may_be_stale(&status);
     let view = with_managers(session.summary(&attention::KINDS).await?, &status);
+    forget_leader_without_quorum(&mut status, &view);
     let now_ms = time::now_ms();
     let findings = attention::all_findings(&view, &SecretIndex::build(&view, now_ms), now_ms);
     Ok(ClusterStatus { raft: status, view, findings })
@@ -224,10 +225,11 @@ fn summary_json(status: &v1::StatusResponse, view: &ClusterView, client: &Client
 }
 
 pub async fn raft(session: &mut Session) -> Result<(), Report> {
-    let status = session.status().await?;
+    let mut status = session.status().await?;
     // Accept outdated data if need be, so that the command also works without a leader.
     session.stale |= may_be_stale(&status);
-    let view = session.view(&[Kind::Node]).await?;
+    let view = with_managers(session.view(&[Kind::Node]).await?, &status);
+    forget_leader_without_quorum(&mut status, &view);
     if session.output.is_json() {
         session.output.json(&status_json(&status, &view))?;
     } else {
@@ -236,10 +238,19 @@ pub async fn raft(session: &mut Session) -> Result<(), Report> {
     check_leader(&status)
 }
 
-/// Whether the connected manager may have outdated data, because there is no leader or the manager reports problems.
+/// Whether the connected manager may have outdated data, because there is no leader, or the manager reports problems or
+/// does not reach most of the others.
 pub fn may_be_stale(status: &v1::StatusResponse) -> bool {
     let connected_manager = status.managers.iter().find(|manager| manager.node_id == status.answered_by);
-    status.leader.is_empty() || connected_manager.is_some_and(|manager| !manager.troubles.is_empty())
+    let has_troubles = connected_manager.is_some_and(|manager| !manager.troubles.is_empty());
+    status.leader.is_empty() || has_troubles || status.lost.len() >= status.managers.len()
+}
+
+/// A leader that is cut off from its quorum still calls itself the leader.
+fn forget_leader_without_quorum(status: &mut v1::StatusResponse, view: &ClusterView) {
+    if view.has_lost_quorum() {
+        status.leader.clear();
+    }
 }
 
 /// Fails if the cluster has no leader. Commands call this after printing their output, so that the user sees the status
