@@ -237,7 +237,7 @@ fn run_loops(state: &State, scope: &Scope, usage: &Usage, now_ms: i64, new_id: &
     // The order matters. Rotations and updates must see a failed task before it is replaced, so that they can react to
     // the failure. And a task must be replaced before its record is deleted.
     let loops: [&dyn Fn() -> Decision; 9] = [
-        &|| rotation::decide(state, now_ms),
+        &|| rotation::decide(state, usage, now_ms),
         &|| update::decide(state, scope, now_ms),
         &|| tasks::decide(state, scope, usage, now_ms, &mut **new_id.borrow_mut()),
         &|| rollout::decide(state, scope, usage, now_ms, &mut **new_id.borrow_mut()),

@@ -12,33 +12,39 @@ use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::rotation::{Rotation, RotationPhase, RotationProgress};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
+use crate::placement::Usage;
 use crate::reconcile::decision::Decision;
 use crate::reconcile::restart::Restart;
 use crate::reconcile::rollout::may_change_now;
 use crate::reconcile::rollout_queue::{RolloutQueue, running_update};
 use crate::reconcile::settled::{has_applied_secret, is_on_trial, is_reloading, is_running_idle, program_failure};
 use crate::reconcile::slots::is_failed_version;
+use crate::reconcile::tasks::awaits_takeover;
 use crate::stale_values::{may_use_old_value, verified_since_ms};
 
 /// Updates the phase, the message and the progress of every running rotation.
-pub(crate) fn decide(state: &State, now_ms: i64) -> Decision {
+pub(crate) fn decide(state: &State, usage: &Usage, now_ms: i64) -> Decision {
     let mut decision = Decision::default();
     for rotation in state.running_rotations() {
         let queues: Vec<_> =
             state.services_in_rotation(rotation).map(|service| RolloutQueue::new(state, service, now_ms)).collect();
-        advance(state, rotation, &queues, &mut decision);
+        advance(state, usage, rotation, &queues, &mut decision);
     }
     decision
 }
 
 /// Adds a command to `decision` if the rotation's phase, message or progress has changed. `queues` has one entry for
 /// each service that the rotation affects.
-fn advance(state: &State, rotation: &Rotation, queues: &[RolloutQueue<'_>], decision: &mut Decision) {
+fn advance(state: &State, usage: &Usage, rotation: &Rotation, queues: &[RolloutQueue<'_>], decision: &mut Decision) {
     let mut progress = count_progress(state, rotation, queues, decision);
     let (phase, message) = match rotation.phase {
         RotationPhase::RollingBack => next_rollback_phase(state, rotation, queues),
         _ => next_forward_phase(state, rotation, queues, &progress),
     };
+    // A replacement starts with the new version, and must be watched before the old one may be erased.
+    if phase == RotationPhase::Done && queues.iter().any(|queue| awaits_takeover(queue, usage)) {
+        return;
+    }
     for (counts, queue) in progress.iter_mut().zip(queues) {
         count_swarm_tasks(queue, rotation, counts);
     }

@@ -10,7 +10,7 @@ use wardroom_state::model::service::Mode;
 use wardroom_state::model::task::{Task, TaskState};
 
 use crate::placement::{
-    Usage, awaits_stack_until_ms, may_tasks_stay_on_node, must_move_for_new_constraints, suitable_nodes,
+    Placement, Usage, awaits_stack_until_ms, may_tasks_stay_on_node, must_move_for_new_constraints, suitable_nodes,
 };
 use crate::reconcile::decision::{Decision, TaskChanges};
 use crate::reconcile::restart::Restart;
@@ -52,6 +52,20 @@ pub(crate) fn decide(
         changes.decision.assign_wakeup_to_service(id);
     }
     changes.into_decision()
+}
+
+/// Whether a replica has only an unreachable task, and another node is about to take it over.
+pub(super) fn awaits_takeover(queue: &RolloutQueue<'_>, usage: &Usage) -> bool {
+    let (state, spec) = (queue.state, &queue.service.spec);
+    let needs_replacement = |task: &Task| {
+        let slot = SlotStatus::new(state, queue.tasks().filter(|other| other.slot == task.slot).collect());
+        slot.live_tasks.is_empty() && queue.next_restart(&slot.history) != Restart::Never
+    };
+    spec.mode != Mode::Global
+        && !spec.one_off
+        && queue.tasks().filter(|task| task.is_live() && state.is_unreachable(task)).any(needs_replacement)
+        && queue.all_secrets_have_values()
+        && Placement::new(state, usage).place_task(queue.service).is_some()
 }
 
 /// The tasks of one replica of a service, grouped by their state. A replica is a numbered slot or, for a global

@@ -2,7 +2,8 @@
 //!
 //! These tasks probably still run, and stopping them when the node returns would cause a needless outage. A task is
 //! therefore given up ("orphaned") only after its replacement has started, or if it is no longer wanted. Until then,
-//! its replica counts as having no task, and no rotation or update waits for it.
+//! its replica counts as having no task, and no rotation or update waits for it. A rotation does wait for a
+//! replacement that is about to start.
 
 use wardroom_state::State;
 use wardroom_state::command::TaskChange;

@@ -9,6 +9,7 @@ use wardroom_state::model::secret::VersionState;
 use wardroom_state::model::service::{Executor, Mode, OnChange, Reload};
 use wardroom_state::model::task::TaskState;
 
+use crate::placement::Usage;
 use crate::reconcile::cluster_fixture::TestCluster;
 use crate::reconcile::rotation;
 
@@ -37,7 +38,7 @@ fn a_swap_changes_all_tasks_in_one_command() {
     assert!(changes.iter().all(|change| matches!(change, TaskChange::Files { .. })));
     assert_eq!(cluster.roll_out().commands, []);
 
-    let advanced = rotation::decide(&cluster.state, cluster.now_ms);
+    let advanced = rotation::decide(&cluster.state, &Usage::from_state(&cluster.state), cluster.now_ms);
     cluster.carry_out(advanced);
     assert_eq!(cluster.phase(&id), RotationPhase::Verifying, "no receipt has arrived yet");
     cluster.run_workers();
@@ -217,7 +218,7 @@ fn a_rotation_waits_until_the_last_slot_has_a_task_again() {
     cluster.rounds();
     cluster.run_workers();
     // The old task has ended and the new one does not exist yet. No task is unproven, but the rotation is not done.
-    let decided = rotation::decide(&cluster.state, cluster.now_ms);
+    let decided = rotation::decide(&cluster.state, &Usage::from_state(&cluster.state), cluster.now_ms);
     cluster.carry_out(decided);
     assert!(!cluster.phase(&id).is_final());
     cluster.settle();

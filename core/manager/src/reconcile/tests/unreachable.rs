@@ -212,6 +212,32 @@ fn the_first_node_that_is_back_takes_over_only_after_the_others_had_time() {
 }
 
 #[test]
+fn a_rotation_watches_the_replacement_of_an_unreachable_task() {
+    let mut cluster = without_w1(2, Mode::Replicated(1), OnChange::Swap);
+    let rotation = cluster.rotate("db");
+    cluster.rounds();
+    assert_eq!(cluster.placed(), ["web.1@w1", "web.1@w2"]);
+    cluster.fail(&cluster.task_on("w2"));
+    cluster.settle_in_time();
+    assert_eq!(cluster.phase(&rotation), RotationPhase::RolledBack);
+}
+
+#[test]
+fn a_rotation_watches_a_task_that_is_about_to_move() {
+    let mut cluster = without_w1(2, Mode::Replicated(1), OnChange::Swap);
+    cluster.node_state("w2", NodeState::Down);
+    cluster.rounds();
+    bring_back(&mut cluster, "w2");
+    let rotation = cluster.rotate("db");
+    cluster.settle();
+    assert_eq!((cluster.phase(&rotation), cluster.placed()), (RotationPhase::Rolling, vec!["web.1@w1".to_owned()]));
+    cluster.settle_in_time();
+    assert_eq!(cluster.phase(&rotation), RotationPhase::Done);
+    let progress = &cluster.state.rotations()[&rotation].progress[0];
+    assert_eq!((progress.tasks, progress.verified), (1, 1));
+}
+
+#[test]
 fn a_task_that_would_not_stay_is_given_up() {
     let changes: [fn(&mut TestCluster); 3] = [
         |cluster| cluster.availability("w1", Availability::Drain),
