@@ -206,6 +206,8 @@ pub struct Model {
     pub secrets: SecretOrder,
     /// The cluster's problems, worst first. They are computed together with the rows.
     pub problems: Vec<ClusterFinding>,
+    /// The names of all findings, including those that `problems` sums up.
+    pub finding_names: BTreeSet<String>,
     /// The sequence number of the first audit record that breaks the log's hash chain, if any. It is recomputed when
     /// the rows are rebuilt.
     pub broken_record: Option<u64>,

@@ -159,10 +159,17 @@ fn a_receiver_keeps_the_deliveries_that_the_console_has_seen() {
 #[test]
 fn a_muted_finding_is_not_on_its_way_to_the_receivers() {
     let mut view = with_monitoring();
-    showing(view.clone(), ScreenId::Alerts).hides("nothing to send");
+    showing(view.clone(), ScreenId::Alerts).hides("nothing to report");
     let mute = Mute { name: "secret-age".into(), until_ms: NOW + DAY, ..Mute::default() };
     view.monitoring.as_mut().unwrap().mutes.push(mute);
-    showing(view, ScreenId::Alerts).shows("nothing to send");
+    showing(view, ScreenId::Alerts).shows("nothing to report");
+}
+
+#[test]
+fn a_finding_that_has_ended_is_not_open() {
+    let mut view = with_monitoring();
+    view.monitoring.as_mut().unwrap().findings[0].name = "node-down/wrk-1".into();
+    showing(view, ScreenId::Alerts).shows("nothing to report");
 }
 
 fn with_workers(count: usize) -> ClusterView {
@@ -215,7 +222,7 @@ fn a_leak_draws_who_had_the_value_when() {
     looks("leak_time_line", &view, act);
     let mut play = showing(view, ScreenId::Secrets);
     act(&mut play);
-    assert!(line_with(&mut play, "api, 3 tasks").contains("====>"));
+    assert!(line_with(&mut play, "api, 3 replicas").contains("====>"));
     assert!(line_with(&mut play, "3 backups").contains('#'));
 }
 

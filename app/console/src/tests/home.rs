@@ -85,7 +85,7 @@ fn a_task_that_a_rotation_restarts_need_not_erase_the_new_version_yet() {
 fn without_a_leader_each_manager_has_its_last_known_index() {
     let mut view = cluster();
     view.unreachable_managers.extend(["id-mgr-2", "id-mgr-3"].map(|id| (id.to_owned(), "no answer".to_owned())));
-    showing((120, 40), view).shows(" 18,628 ");
+    showing((120, 40), view).shows(" 18,628+ ");
 }
 
 #[test]

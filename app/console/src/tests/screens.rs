@@ -59,8 +59,8 @@ fn a_version_that_no_service_uses_is_not_in_use() {
     let mut console = on(ScreenId::Secrets);
     console.last_row().enter();
     console.shows("no service may read this secret");
-    console.shows("unused");
-    console.hides("granted");
+    console.shows("o current");
+    console.hides("in use");
 }
 
 #[test]

@@ -44,11 +44,11 @@ fn a_long_list_is_folded_by_prefix_and_a_fold_counts_all_its_secrets() {
     looks("secrets_folded", &with_prefixes(), |play| _ = play.open(ScreenId::Secrets).keys("j<enter>"));
     let mut play = on_ident();
     let row = line_with(&mut play, "> ident_*");
-    assert!(row.contains("1,202 secrets") && row.contains("! 1 too old"), "{row}");
+    assert!(row.contains("1,202") && row.contains("! 1 too old"), "{row}");
     play.hides("config/");
     play.hides("r rotate");
     play.keys("<enter>jjj");
-    assert!(line_with(&mut play, "> ident_tenant_*").contains("1,200 secrets"));
+    assert!(line_with(&mut play, "> ident_tenant_*").contains("1,200"));
     play.keys("<enter><pgdn><pgdn>").shows("r rotate");
     play.keys("<left>").shows("> ident_tenant_*");
     play.keys("<left>").shows("> ident_*");
@@ -58,7 +58,7 @@ fn a_long_list_is_folded_by_prefix_and_a_fold_counts_all_its_secrets() {
 fn filters_and_orders_see_through_folds_and_the_selection_is_never_hidden() {
     let mut play = on_ident();
     play.keys("/tenant_77_<enter>").shows("1 of 1,213 match");
-    play.keys("<esc>").shows("ident_tenant_77_token");
+    play.keys("<esc>").shows("~77_token");
     assert_eq!(play.model.selected(ListId::Secrets), Some("ident_tenant_77_token"));
     play.keys("A");
     assert_eq!(play.model.list(ListId::Secrets).unwrap().keys.len(), 1_213);

@@ -62,7 +62,7 @@ fn the_grants_are_counted_whether_they_are_shown_or_not() {
     let mut play = showing((80, 24), ScreenId::Grants);
     play.shows("73 grants: 65 of 186 secrets, 64 services");
     play.shows(" more ");
-    play.select("session_seed").shows("checkout x10");
+    play.select("session_seed").shows("chec~ cust~ ident");
     play.last_row().shows("121 not granted");
 }
 
@@ -217,9 +217,28 @@ fn long_names_do_not_repeat_their_stack() {
 
     let mut play = empty((200, 60));
     play.show(in_long_stack());
-    play.open(ScreenId::Secrets).shows("2 services of customer-notifications");
+    play.open(ScreenId::Secrets).shows("2 services");
     play.hides("com.docker");
     play.open(ScreenId::People).select("jo").shows("- session_seed ");
+}
+
+#[test]
+fn an_external_secret_is_listed_under_the_stack_that_it_is_named_after() {
+    let mut view = in_long_stack();
+    for mut secret in view.secrets.values().cloned().collect::<Vec<_>>() {
+        secret.labels.clear();
+        view.secrets.insert(secret.id.clone(), secret);
+    }
+    let mut play = empty((80, 24));
+    play.show(view);
+    play.open(ScreenId::Cluster).shows("  session_seed ");
+}
+
+#[test]
+fn a_long_list_of_secrets_starts_inside_its_first_group_in_use() {
+    let mut play = showing((200, 60), ScreenId::Secrets);
+    play.shows("v checkout_");
+    play.shows("r rotate");
 }
 
 #[test]

@@ -26,7 +26,9 @@ pub fn rebuild_rows(model: &mut Model) {
 fn rebuild_screen(model: &mut Model) {
     model.note_empty_start();
     if std::mem::take(&mut model.cluster_changed) {
-        model.problems = summarize(visible_findings_with_index(&model.cluster, &model.states, model.now_ms));
+        let findings = visible_findings_with_index(&model.cluster, &model.states, model.now_ms);
+        model.finding_names = findings.iter().map(|finding| finding.name.clone()).collect();
+        model.problems = summarize(findings);
         model.broken_record = history::verify_audit_chain(&model.cluster).err();
         let stacks: BTreeSet<&str> = model.cluster.services.values().filter_map(format::stack_name).collect();
         model.stack_names = stacks.into_iter().map(str::to_owned).collect();

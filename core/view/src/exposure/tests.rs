@@ -72,7 +72,7 @@ fn several_destroyed_versions_are_dated_by_the_last() {
     let first = Version { state_since_ms: 3_600_000, ..version(1, VersionState::Destroyed, 0) };
     let view = view(vec![first, version(2, VersionState::Destroyed, 1), version(3, VersionState::Current, 0)]);
     let report = exposure(&view, 1, &[]).to_markdown("prod", 86_400_000);
-    assert!(report.contains("v1 and v2, by 1 Jan 02:00"), "{report}");
+    assert!(report.contains("v1 and v2, no later than 1 Jan 02:00"), "{report}");
 }
 
 #[test]

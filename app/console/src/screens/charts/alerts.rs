@@ -44,7 +44,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     list::draw_alone(canvas, area, model);
     let Some(monitoring) = &model.cluster.monitoring else { return };
     let mut free_area = free_space(canvas, area);
-    free_area = below(draw_alert_path(canvas, free_area, monitoring, model.now_ms), BLANK_LINE);
+    free_area = below(draw_alert_path(canvas, free_area, model, monitoring), BLANK_LINE);
 
     if monitoring.receivers.is_empty() {
         draw_receiver_kinds(canvas, free_area);
@@ -63,9 +63,9 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 }
 
 /// Draws the path of an alert from the checks through the leader to the receivers. Returns the area below.
-fn draw_alert_path(canvas: &mut Canvas<'_>, area: Rect, monitoring: &Monitoring, now_ms: i64) -> Rect {
-    let findings = match alerting_findings(monitoring, now_ms).count() {
-        0 => good(symbol::GOOD) + plain(" nothing to send"),
+fn draw_alert_path(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) -> Rect {
+    let findings = match alerting_findings(model, monitoring).count() {
+        0 => good(symbol::GOOD) + plain(" nothing to report"),
         count => warning(symbol::WARNING) + plain(format!(" {}", format::count(count, "finding"))),
     };
     let leader = ChainBox::new("leader", plain(format!("waits {}", duration::format_short(monitoring.delay_ms))));
@@ -86,11 +86,13 @@ fn receivers_box(receivers: &[Receiver]) -> ChainBox {
     ChainBox::new("receivers", text).with_border(Border::Broken(Tone::Warning))
 }
 
-/// The findings that cause alerts: the failures and warnings that are not muted.
-fn alerting_findings(monitoring: &Monitoring, now_ms: i64) -> impl Iterator<Item = &Finding> {
+/// The findings that cause alerts: the failures and warnings that are not muted. The leader keeps a finding for a while
+/// after its end, in case it returns, so those are left out.
+fn alerting_findings<'a>(model: &'a Model, monitoring: &'a Monitoring) -> impl Iterator<Item = &'a Finding> {
     monitoring.findings.iter().filter(move |finding| {
         matches!(finding.severity(), Severity::Failure | Severity::Warning)
-            && find_active_mute(monitoring, &finding.name, now_ms).is_none()
+            && model.finding_names.contains(&finding.name)
+            && find_active_mute(monitoring, &finding.name, model.now_ms).is_none()
     })
 }
 
@@ -139,7 +141,7 @@ fn draw_deliveries(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitorin
 
     let mut receivers: Vec<&Receiver> = monitoring.receivers.iter().collect();
     receivers.sort_by_key(|receiver| Natural(&receiver.name));
-    let mut findings: Vec<&Finding> = alerting_findings(monitoring, model.now_ms).collect();
+    let mut findings: Vec<&Finding> = alerting_findings(model, monitoring).collect();
     // Failures come before warnings, and newer findings before older ones.
     findings.sort_by_key(|finding| (finding.severity() != Severity::Failure, Reverse(finding.since_ms)));
     let rows_for_findings = max_rows.saturating_sub(receivers.len()).min(MAX_FINDINGS);

@@ -256,14 +256,18 @@ impl<'a> Columns<'a> {
 
     /// Whether a column other than the selected one should be named. A few names here and there would only be noise.
     fn wants_label(&self, index: usize, granted_columns: &BTreeSet<usize>) -> bool {
-        const MIN_NAME_LINES: u16 = 3;
+        const MIN_LINES_FOR_MANY_NAMES: u16 = 3;
+        /// Three letters and an ellipsis.
+        const SHORTEST_STACK_NAME: usize = 4;
 
         let column = &self.visible[index];
-        if self.name_lines < MIN_NAME_LINES && self.visible.len() > FEW_GRANTS {
-            return false;
-        }
+        let has_few_lines = self.name_lines < MIN_LINES_FOR_MANY_NAMES;
         if column.services.len() > 1 {
-            return self.stack_name_width(index..index + 1) < FOLDED_NAME_WIDTH;
+            let needed_width = if has_few_lines { SHORTEST_STACK_NAME } else { FOLDED_NAME_WIDTH };
+            return self.stack_name_width(index..index + 1) < needed_width;
+        }
+        if has_few_lines && column.stack().is_some() {
+            return false;
         }
         let is_in_selected_stack =
             self.selected.is_some_and(|selected| self.visible[selected].stack() == column.stack());

@@ -247,7 +247,7 @@ fn is_healthy_voter(manager: &Manager<'_>) -> bool {
 /// that even a single missing entry is visible. Returns `None` if the manager's log is unknown or the bar does not fit.
 fn log_bar(position: &LogPosition, manager: &Manager<'_>, width: u16) -> Option<Text> {
     let stored_index = position.stored?;
-    let index_label = format!(" {}", format::number(stored_index));
+    let index_label = format!(" {}", position.label()?);
     let bar_width = usize::from(width).saturating_sub("log ".len() + index_label.len());
     if bar_width < MIN_LOG_BAR_WIDTH {
         return None;
@@ -262,10 +262,7 @@ fn log_bar(position: &LogPosition, manager: &Manager<'_>, width: u16) -> Option<
 }
 
 fn last_log_index(position: &LogPosition) -> Text {
-    match position.stored {
-        Some(index) => dim(format!("log {}", format::number(index))),
-        None => dim("log unknown"),
-    }
+    dim(format!("log {}", position.label().as_deref().unwrap_or("unknown")))
 }
 
 /// Draws the versions of the selected secret that the manager stores, such as `v4 v3 v2 encrypted`, with the current

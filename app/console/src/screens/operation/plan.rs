@@ -314,7 +314,7 @@ fn names_by_prefix(names: &[&str], width: usize) -> Vec<Text> {
     let head_widths = suffixes_by_prefix.iter().map(|(prefix, suffixes)| head(prefix, suffixes.len()).width());
     let indent = column_width(head_widths, MAX_SUBJECT_WIDTH);
     let has_two_names_per_prefix = names.len() >= 2 * suffixes_by_prefix.len();
-    if !has_two_names_per_prefix || indent > width / 2 {
+    if !has_two_names_per_prefix || suffixes_by_prefix.contains_key("") || indent > width / 2 {
         return wrap_styled(&names.join(", "), width, Tone::Dim);
     }
     let mut lines = Vec::new();

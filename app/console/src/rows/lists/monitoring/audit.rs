@@ -17,7 +17,7 @@ use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, Properties, date_and_age, labelled};
 use crate::rows::{Description, Row, Selection, Table};
 use crate::theme::symbol;
-use crate::widgets::{Column, Text, accent, bad, dim, good, plain, strong, warning};
+use crate::widgets::{Column, SafeText, Text, accent, bad, dim, good, plain, strong, warning};
 
 pub static AUDIT: Description = Description {
     tabs: &[
@@ -293,7 +293,7 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
         let mut names: Vec<String> =
             records.map(|record| history::describe_record(&model.cluster, record).object.to_string()).collect();
         names.dedup();
-        others = others + dim(format!(": {}", names.join(", ")));
+        others = others + dim(SafeText::from(format!(": {}", names.join(", "))).cut(usize::from(model.size.width) / 4));
     }
     Some(vec![time, who, what, others])
 }

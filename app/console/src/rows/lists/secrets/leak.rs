@@ -439,7 +439,8 @@ fn failed_services_step(model: &Model, exposure: &Exposure) -> Option<FollowUp> 
     let mut failures = Vec::new();
     for holder in exposure.holders.iter().filter(|holder| !holder.is_runner) {
         let Some(service) = view.service_named(&holder.name) else { continue };
-        if let Some(failure) = service_status::of_service(view, service, model.now_ms).failure() {
+        let status = service_status::of_service(view, service, model.now_ms);
+        if let Some(failure) = status.failure().filter(|_| !status.is_unknown(view, service)) {
             failures.push((holder.name.clone(), failure.reason.clone()));
         }
     }

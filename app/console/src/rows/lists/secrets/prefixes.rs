@@ -25,7 +25,7 @@ const SECRETS_PER_FOLD_MIN: usize = 4;
 /// are listed without groups.
 const ROWS_MAX: usize = 2_000;
 /// When a group of secrets with a common name prefix is expanded, their names show a prefix longer than this as `…`.
-const REPEATED_PREFIX_MAX: usize = 18;
+const REPEATED_PREFIX_MAX: usize = 8;
 const INDENT: &str = "  ";
 
 /// The states of a secret, most important first. The row of a group of secrets shows the first state in this list that
@@ -42,7 +42,7 @@ const STATES_BY_IMPORTANCE: [SecretState; 8] = [
 ];
 
 /// Sets the rows of `list` to the secrets grouped by name prefix. Returns false, and changes nothing, if there are too
-/// few secrets or their names have too little in common.
+/// few secrets or their names have too little in common. At first, the small groups in use are open, as far as they fit.
 pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
     if model.cluster.secret_count().saturating_sub(model.secrets.config_count()) <= UNFOLDED_SECRETS_MAX {
         return false;
@@ -51,8 +51,12 @@ pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
 
     let is_new = list.selected.is_none();
     if is_new {
+        let is_granted =
+            |range: &Range<usize>| model.secrets.entries()[range.clone()].iter().any(|entry| entry.is_granted);
         let small_folds = parts.iter().filter_map(|part| match part {
-            Part::Fold(prefix, range) if range.len() <= UNFOLDED_SECRETS_MAX => Some((*prefix, range.len())),
+            Part::Fold(prefix, range) if range.len() <= UNFOLDED_SECRETS_MAX && is_granted(range) => {
+                Some((*prefix, range.len()))
+            }
             _ => None,
         });
         list.open_folds_that_fit(small_folds, lines_for_rows(model).saturating_sub(parts.len()));

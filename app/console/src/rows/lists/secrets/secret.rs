@@ -12,7 +12,6 @@ use wardroom_view::{format, managers, sources, time};
 use crate::input::{char_key, ctrl};
 use crate::model::list::PrefixFold;
 use crate::model::secret_order::Origin;
-use crate::model::size::WIDEST;
 use crate::model::{Model, ScreenId, Tab};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding};
@@ -25,6 +24,7 @@ use crate::widgets::{Column, Text, accent, dim, good, plain, strong, styled, war
 
 /// The maximum number of symbols for the files of one secret.
 const FILE_DOTS: usize = 6;
+const SHORT_NAME_MAX: usize = 16;
 /// The labels in the ORIGIN column for values that an operator has entered, and for those that wardroom has generated.
 pub const MANUAL: &str = "manual";
 pub const GENERATED: &str = "generated";
@@ -307,17 +307,14 @@ fn secret_cell(model: &Model, secret: &Secret, column: SecretColumn) -> Cell {
 fn used_by_text(model: &Model, secret: &Secret) -> Text {
     let names = model.states.granted_service_names(&secret.id);
     let count = names.split(", ").count();
+    // The secret's name has the stack already.
+    if count == 1 && names.len() > SHORT_NAME_MAX {
+        return plain(format::strip_stack_prefix(model.split_stack(secret).map(|(stack, _)| stack), &names));
+    }
     if count == 1 || names.len() <= usize::from(model.size.width / 4) {
         return plain(names);
     }
-    let services = plain(format::count(count, "service"));
-    if model.size.width >= WIDEST
-        && let Some((stack, _)) = model.split_stack(secret)
-        && names.split(", ").all(|name| format::strip_stack_prefix(Some(stack), name) != name)
-    {
-        return services + dim(format!(" of {stack}"));
-    }
-    services
+    plain(format::count(count, "service"))
 }
 
 /// Formats the labels of a secret, except those that every deployment of a stack adds.

@@ -12,7 +12,7 @@ use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, ScreenId, group_name};
 use crate::operations::GrantCell;
 use crate::rows::binding::{Action, Binding};
-use crate::rows::by_stack::{self, ByStack};
+use crate::rows::by_stack::ByStack;
 use crate::rows::lists::actions;
 use crate::rows::lists::services::swarm::is_sync_task;
 use crate::rows::lists::services::tasks;
@@ -32,6 +32,9 @@ pub static WHY: Description = Description {
     ],
     ..Description::new(table)
 };
+
+/// The lines of the screen around the list's rows.
+const OTHER_LINES: usize = 20;
 
 /// One row of the Why screen: the steps by which one secret gets from its grant to one task. If no task has the
 /// secret's file, the row has only the steps that concern the service.
@@ -225,7 +228,7 @@ pub fn table(model: &Model) -> Table<'_> {
         summary: Box::new(|stack| stack_summary(model, stack)),
         name_width: tasks::max_name_width(model),
         // The explanation of the selected row needs room too.
-        height: by_stack::full_height(model) * 3 / 4,
+        height: usize::from(model.size.height).saturating_sub(OTHER_LINES),
     })
 }
 

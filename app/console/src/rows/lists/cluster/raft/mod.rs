@@ -104,11 +104,20 @@ fn lacks_entries(model: &Model, manager: &Manager<'_>) -> bool {
     position.stored.is_none_or(|stored| stored < position.last)
 }
 
+impl LogPosition {
+    /// The last index, such as `309`, or `309+` for an unreachable manager.
+    pub fn label(&self) -> Option<String> {
+        Some(format::number(self.stored?) + if self.is_minimum { "+" } else { "" })
+    }
+}
+
 /// How far a manager's log reaches, compared with the longest log in the cluster.
 pub struct LogPosition {
     /// The index of the last Raft log entry that the manager is known to have. `None` if nothing is known about its
     /// log.
     pub stored: Option<u64>,
+    /// Whether the manager may have stored more since its last report.
+    is_minimum: bool,
     /// The highest index that any manager has.
     pub last: u64,
     /// The colour in which the manager's log is drawn.
@@ -128,7 +137,7 @@ pub fn log_position(model: &Model, manager: &Manager<'_>) -> LogPosition {
     } else {
         Tone::Good
     };
-    LogPosition { stored, last: logs.newest, tone }
+    LogPosition { stored, last: logs.newest, tone, is_minimum: !manager.is_reachable() }
 }
 
 /// Converts microseconds to milliseconds, rounded to one decimal, such as `0.2 ms`.
@@ -159,13 +168,9 @@ fn disk_cell(manager: &Manager<'_>) -> Cell {
 /// Shows the last index of the manager's log, with a bar that compares it with the longest log.
 fn stored_cell(model: &Model, manager: &Manager<'_>) -> Cell {
     const BAR_WIDTH: usize = 12;
-    let LogPosition { stored, last, tone } = log_position(model, manager);
-    match stored {
-        Some(index) => {
-            (bar(index, last, BAR_WIDTH, tone) + plain(format!(" {}", format::number(index)))).by_number(index)
-        }
-        None => dim("unknown").by_number(0),
-    }
+    let position = log_position(model, manager);
+    let Some((index, label)) = position.stored.zip(position.label()) else { return dim("unknown").by_number(0) };
+    (bar(index, position.last, BAR_WIDTH, position.tone) + plain(format!(" {label}"))).by_number(index)
 }
 
 fn manager_row<'a>(manager: &Manager<'a>) -> Row<'a> {
