@@ -195,6 +195,23 @@ fn only_an_operator_restarts_a_program_without_its_revoked_file() {
 }
 
 #[test]
+fn the_fix_for_a_revoked_file_names_that_file() {
+    let demo = Demo::empty(&binary());
+    for name in ["first", "second"] {
+        demo.line(&format!("secret create {name} --generate 32")).ok();
+    }
+    let service = "service create --name db --update-monitor 1s --secret first --secret second -- sh -c";
+    let script = "cat $WARDROOM_SECRETS_DIR/second >/dev/null; exec sleep 999";
+    demo.run(&service.split(' ').chain([script]).collect::<Vec<_>>()).ok();
+    for name in ["first", "second"] {
+        assert_eq!(demo.line(&format!("secret revoke {name} --yes")).code, 0);
+    }
+    let status =
+        until("the program is reported", || Some(demo.line("status").out).filter(|out| out.contains("target=")));
+    assert!(status.contains("source=NEW_SECRET,target=second db"), "{status}");
+}
+
+#[test]
 fn an_import_checks_a_new_value_as_a_rotation_does() {
     let demo = Demo::empty(&binary());
     let import = |password: &str| {

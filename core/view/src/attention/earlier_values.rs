@@ -74,7 +74,7 @@ pub(super) fn add_findings(
                 format!("wardroom service logs {name}"),
             ),
             _ if cause == Cause::GrantRemoved
-                && let Some(grant) = service.revoked_grants.first() =>
+                && let Some(grant) = service.revoked_grants.iter().find(|grant| grant.secret_name == secret) =>
             {
                 (
                     "; give it a new secret, or omit --secret-add if it does not need the file",
