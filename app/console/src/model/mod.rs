@@ -206,8 +206,10 @@ pub struct Model {
     pub secrets: SecretOrder,
     /// The cluster's problems, worst first. They are computed together with the rows.
     pub problems: Vec<ClusterFinding>,
-    /// The names of all findings, including those that `problems` sums up.
-    pub finding_names: BTreeSet<String>,
+    /// The failures and warnings one by one, whereas `problems` sums some up.
+    pub alerting_findings: Vec<ClusterFinding>,
+    /// When the state of a service changes next, even if the cluster reports nothing.
+    pub service_deadline_ms: Option<i64>,
     /// The sequence number of the first audit record that breaks the log's hash chain, if any. It is recomputed when
     /// the rows are rebuilt.
     pub broken_record: Option<u64>,
@@ -523,6 +525,9 @@ impl Model {
         // The console waits only until this time for a manager that is behind to catch up.
         if let Some(lagging) = &self.lagging {
             next_ms = next_ms.min(lagging.until_ms);
+        }
+        if let Some(deadline_ms) = self.service_deadline_ms.filter(|at_ms| *at_ms > now_ms) {
+            next_ms = next_ms.min(deadline_ms);
         }
         if let Some(frame_ms) = self.motions.next_frame_ms(now_ms) {
             next_ms = next_ms.min(frame_ms);

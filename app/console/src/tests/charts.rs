@@ -159,17 +159,17 @@ fn a_receiver_keeps_the_deliveries_that_the_console_has_seen() {
 #[test]
 fn a_muted_finding_is_not_on_its_way_to_the_receivers() {
     let mut view = with_monitoring();
-    showing(view.clone(), ScreenId::Alerts).hides("nothing to report");
+    showing(view.clone(), ScreenId::Alerts).shows("secret-age/pay_webhook_sig");
     let mute = Mute { name: "secret-age".into(), until_ms: NOW + DAY, ..Mute::default() };
     view.monitoring.as_mut().unwrap().mutes.push(mute);
-    showing(view, ScreenId::Alerts).shows("nothing to report");
+    showing(view, ScreenId::Alerts).hides("secret-age/");
 }
 
 #[test]
 fn a_finding_that_has_ended_is_not_open() {
     let mut view = with_monitoring();
     view.monitoring.as_mut().unwrap().findings[0].name = "node-down/wrk-1".into();
-    showing(view, ScreenId::Alerts).shows("nothing to report");
+    showing(view, ScreenId::Alerts).hides("node-down");
 }
 
 fn with_workers(count: usize) -> ClusterView {

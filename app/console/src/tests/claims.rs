@@ -77,6 +77,21 @@ fn nothing_is_starting_without_a_worker() {
 }
 
 #[test]
+fn the_console_wakes_up_when_a_wait_ends() {
+    let mut play = play("");
+    let now_ms = play.now_ms;
+    let mut view = cluster();
+    for mut task in view.tasks.values().cloned().collect::<Vec<_>>() {
+        task.state_since_ms = now_ms;
+        view.tasks.insert(task.id.clone(), task);
+    }
+    play.show(view);
+    play.screen();
+    let deadline_ms = play.model.service_deadline_ms.unwrap();
+    assert_eq!(play.model.next_change_ms(deadline_ms - 1), Some(deadline_ms));
+}
+
+#[test]
 fn a_grant_on_silent_workers_is_unknown() {
     let mut play = with_silent_workers(NodeState::Down, |_| {});
     play.keys("5]").shows("? unknown");

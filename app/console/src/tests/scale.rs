@@ -250,7 +250,7 @@ fn secrets_that_a_summary_leaves_out_are_read_page_by_page() {
         watch_message::Body::Snapshot(Snapshot { caller: None, objects: vec![secret(20)], left_out: Some(left_out) }),
         7,
     );
-    play.shows("40 secrets are not used by any service");
+    play.shows("40 secrets or configs are not used by any service");
     play.open(ScreenId::Secrets).shows("loading secrets");
     // A manager that has just restarted may lack entries that the summary contains.
     let older = ListResponse { index: 6, objects: vec![secret(1)], ..ListResponse::default() };
@@ -269,7 +269,7 @@ fn secrets_that_a_summary_leaves_out_are_read_page_by_page() {
     play.shows("16 of 40 loaded");
     assert_eq!(play.model.selected(ListId::Secrets), Some("s00"));
     play.command("secret inspect secret_33").shows("secret_33 has not been loaded yet");
-    play.open(ScreenId::Cluster).shows("40 secrets are not used by any service");
+    play.open(ScreenId::Cluster).shows("40 secrets or configs are not used by any service");
 
     // A page that was on its way still has the removed secret.
     let removed = Change { action: secret(30).key().map(change::Action::Removed) };
@@ -280,7 +280,7 @@ fn secrets_that_a_summary_leaves_out_are_read_page_by_page() {
     assert!(matches!(play.last_call().1, Call::List(page) if page.after == "secret_14"), "the page is read again");
     page(&mut play, 15..40, "");
     play.open(ScreenId::Secrets).shows("1 of 39");
-    play.open(ScreenId::Cluster).shows("39 secrets are not used by any service");
+    play.open(ScreenId::Cluster).shows("39 secrets or configs are not used by any service");
     assert_eq!((play.model.cluster.secret_count(), play.model.cluster.current_secret_count()), (39, 39));
 }
 

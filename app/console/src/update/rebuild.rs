@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use wardroom_view::attention::{summarize, visible_findings_with_index};
-use wardroom_view::{format, history};
+use wardroom_view::attention::{ClusterFinding, Severity, summarize, visible_findings_with_index};
+use wardroom_view::{format, history, service_status};
 
 use crate::model::screen_cache::ScreenCache;
 use crate::model::{ListId, Model, Rebuild};
@@ -27,7 +27,9 @@ fn rebuild_screen(model: &mut Model) {
     model.note_empty_start();
     if std::mem::take(&mut model.cluster_changed) {
         let findings = visible_findings_with_index(&model.cluster, &model.states, model.now_ms);
-        model.finding_names = findings.iter().map(|finding| finding.name.clone()).collect();
+        let alerts = |finding: &&ClusterFinding| matches!(finding.severity, Severity::Failure | Severity::Warning);
+        model.alerting_findings = findings.iter().filter(alerts).cloned().collect();
+        model.service_deadline_ms = service_status::next_deadline_ms(&model.cluster, model.now_ms);
         model.problems = summarize(findings);
         model.broken_record = history::verify_audit_chain(&model.cluster).err();
         let stacks: BTreeSet<&str> = model.cluster.services.values().filter_map(format::stack_name).collect();

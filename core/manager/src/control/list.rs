@@ -470,7 +470,7 @@ mod tests {
         for number in 0..30 {
             cluster.secret(&format!("unused-{number}"));
         }
-        check(&cluster, "31 secrets are not used by any service");
+        check(&cluster, "31 secrets or configs are not used by any service");
         cluster.secret("source/vault");
         let policy = |name: &str| {
             Command::UpdateSecret(UpdateSecret {
@@ -490,9 +490,9 @@ mod tests {
             cluster.apply(policy(&format!("unused-{number}")));
         }
         check(&cluster, "22 secrets are older than their policy allows");
-        check(&cluster, "10 secrets are not used by any service");
+        check(&cluster, "10 secrets or configs are not used by any service");
         cluster.apply(Command::RevokeSecret { secret: SecretId::new("unused-25"), version: None, expected: None });
-        check(&cluster, "9 secrets are not used by any service");
+        check(&cluster, "9 secrets or configs are not used by any service");
         let summary = cluster.state.secret_summary(cluster.now_ms);
         assert!(summary.included.len() < 30 && summary.left_out > 3, "{summary:?}");
     }

@@ -49,7 +49,7 @@ const UNUSED: MinorProblem = MinorProblem {
     severity: Severity::Notice,
     describe_one: describe_unused_secret,
     command: "wardroom secret inspect",
-    text_for_many: "are not used by any service",
+    text_for_many: "or configs are not used by any service",
     filter: "state=unused",
 };
 
@@ -371,7 +371,7 @@ mod tests {
         );
         let many = visible_findings(&view(2_592), 0);
         assert_eq!(many.len(), 1);
-        assert_eq!(many[0].text(), "2,592 secrets are not used by any service");
+        assert_eq!(many[0].text(), "2,592 secrets or configs are not used by any service");
         assert_eq!(many[0].about, About::Secrets("state=unused"));
     }
 }

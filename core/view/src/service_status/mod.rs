@@ -118,6 +118,15 @@ pub fn of_service(view: &ClusterView, service: &Service, now_ms: i64) -> Service
     evaluate(view, service, &tasks, None, now_ms)
 }
 
+/// When the first wait of a service ends, which changes its status without any event.
+pub fn next_deadline_ms(view: &ClusterView, now_ms: i64) -> Option<i64> {
+    let deadline = |service| match of_service(view, service, now_ms) {
+        ServiceStatus::Waiting(wait) if wait.until_ms > now_ms => Some(wait.until_ms),
+        _ => None,
+    };
+    view.services.values().filter_map(deadline).min()
+}
+
 /// Computes the status of a service from its `tasks` and from the outcome of its last update.
 ///
 /// The update's outcome is ignored if it equals `ignored_update`. A caller that is waiting for its own change passes

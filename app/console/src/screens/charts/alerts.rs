@@ -4,9 +4,9 @@ use std::cmp::Reverse;
 use std::ops::Range;
 
 use ratatui::layout::Rect;
-use wardroom_api::v1::{Finding, Monitoring, Receiver, Severity};
+use wardroom_api::v1::{Monitoring, Receiver};
 use wardroom_spec::duration;
-use wardroom_view::attention::find_active_mute;
+use wardroom_view::attention::{ClusterFinding, Severity};
 use wardroom_view::order::Natural;
 use wardroom_view::{format, time};
 
@@ -20,7 +20,7 @@ use crate::screens::parts::layout::{BLANK_LINE, TITLE_HEIGHT, free_space, rows_t
 use crate::screens::parts::{details, list};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, Track, dots};
-use crate::widgets::{Border, Column, Text, below, dim, good, plain, styled, table, to_u16, warning};
+use crate::widgets::{Border, Column, Text, bad, below, dim, good, plain, styled, table, to_u16, warning};
 
 /// The maximum number of findings (problems found by the health checks) that get a time line in the "Deliveries"
 /// section.
@@ -64,9 +64,11 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
 
 /// Draws the path of an alert from the checks through the leader to the receivers. Returns the area below.
 fn draw_alert_path(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitoring: &Monitoring) -> Rect {
-    let findings = match alerting_findings(model, monitoring).count() {
-        0 => good(symbol::GOOD) + plain(" nothing to report"),
-        count => warning(symbol::WARNING) + plain(format!(" {}", format::count(count, "finding"))),
+    let count = plain(format!(" {}", format::count(model.alerting_findings.len(), "finding")));
+    let findings = match model.alerting_findings.iter().map(|finding| finding.severity).min() {
+        None => good(symbol::GOOD) + plain(" nothing to report"),
+        Some(Severity::Failure) => bad(symbol::BAD) + count,
+        Some(_) => warning(symbol::WARNING) + count,
     };
     let leader = ChainBox::new("leader", plain(format!("waits {}", duration::format_short(monitoring.delay_ms))));
     draw_chain(canvas, area, [ChainBox::new("checks", findings), leader, receivers_box(&monitoring.receivers)])
@@ -84,16 +86,6 @@ fn receivers_box(receivers: &[Receiver]) -> ChainBox {
     };
     let text = warning(format!("{} {problem}", symbol::WARNING));
     ChainBox::new("receivers", text).with_border(Border::Broken(Tone::Warning))
-}
-
-/// The findings that cause alerts: the failures and warnings that are not muted. The leader keeps a finding for a while
-/// after its end, in case it returns, so those are left out.
-fn alerting_findings<'a>(model: &'a Model, monitoring: &'a Monitoring) -> impl Iterator<Item = &'a Finding> {
-    monitoring.findings.iter().filter(move |finding| {
-        matches!(finding.severity(), Severity::Failure | Severity::Warning)
-            && model.finding_names.contains(&finding.name)
-            && find_active_mute(monitoring, &finding.name, model.now_ms).is_none()
-    })
 }
 
 /// An alert message that was successfully delivered to a receiver, such as a webhook.
@@ -141,9 +133,9 @@ fn draw_deliveries(canvas: &mut Canvas<'_>, area: Rect, model: &Model, monitorin
 
     let mut receivers: Vec<&Receiver> = monitoring.receivers.iter().collect();
     receivers.sort_by_key(|receiver| Natural(&receiver.name));
-    let mut findings: Vec<&Finding> = alerting_findings(model, monitoring).collect();
+    let mut findings = Vec::from_iter(&model.alerting_findings);
     // Failures come before warnings, and newer findings before older ones.
-    findings.sort_by_key(|finding| (finding.severity() != Severity::Failure, Reverse(finding.since_ms)));
+    findings.sort_by_key(|finding| (finding.severity, finding.since_ms > 0, Reverse(finding.since_ms)));
     let rows_for_findings = max_rows.saturating_sub(receivers.len()).min(MAX_FINDINGS);
     let hidden_findings = findings.split_off(rows_that_fit(findings.len(), rows_for_findings));
 
@@ -220,8 +212,12 @@ fn receiver_cells(model: &Model, receiver: &Receiver, mut track: Track) -> Vec<T
 
 /// Builds a finding's row in the "Deliveries" section: its name, a bar for how long it has existed, and that duration
 /// in words. `track` is an empty time line to draw on.
-fn finding_cells(model: &Model, finding: &Finding, mut track: Track) -> Vec<Text> {
-    let tone = if finding.severity() == Severity::Failure { Tone::Bad } else { Tone::Warning };
-    track.span(finding.since_ms, None, tone);
-    vec![styled(&finding.name, tone), track.text(), dim(format!("for {}", time::age(model.now_ms, finding.since_ms)))]
+fn finding_cells(model: &Model, finding: &ClusterFinding, mut track: Track) -> Vec<Text> {
+    let tone = if finding.severity == Severity::Failure { Tone::Bad } else { Tone::Warning };
+    let (since_ms, note) = match finding.since_ms {
+        0 => (model.now_ms, "not recorded yet".to_owned()),
+        since_ms => (since_ms, format!("for {}", time::age(model.now_ms, since_ms))),
+    };
+    track.span(since_ms, None, tone);
+    vec![styled(&finding.name, tone), track.text(), dim(note)]
 }

@@ -408,7 +408,8 @@ fn step_lines(mut steps: Vec<&PlanLine>, loss_heading: &'static str, width: usiz
             if needs_own_line {
                 lines.push(std::mem::take(&mut head));
             }
-            head = head.padded(amount_x) + plain(&step.amount);
+            let description_x = if needs_own_line && step.amount.is_empty() { subject_x } else { description_x };
+            head = head.padded(amount_x.min(description_x)) + plain(&step.amount);
             let description = step_description(step, width.saturating_sub(description_x));
             lines.extend(hanging_indent(head, description_x, description));
         }

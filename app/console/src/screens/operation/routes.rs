@@ -96,7 +96,7 @@ fn lines(routes: &[Route], width: usize, max_unchanged: usize) -> Vec<Text> {
     let hidden = rows_that_fit(unchanged_count, max_unchanged)..unchanged_count;
     if !hidden.is_empty() {
         let more = if hidden.start == 0 { "" } else { " more" };
-        let summary = grants::fold(&routes[hidden.clone()], |count| format!("{count}{more} with it"));
+        let summary = grants::fold(&routes[hidden.clone()], |count| format!("{count}{more} services"));
         routes.splice(hidden, [summary]);
     }
     let by_secret = routes.chunk_by(|a, b| a.secret == b.secret);

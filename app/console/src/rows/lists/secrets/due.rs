@@ -22,6 +22,8 @@ pub static DUE: Description = Description {
     tabs: &[Tab::new(1, "Due", ScreenId::Checks).part(ListId::Due)],
     gather: |model, screen_cache| {
         let with_value = model.secrets.iter().filter(|(_, entry)| entry.version > 0);
+        // A config needs no date.
+        let with_value = with_value.filter(|(_, entry)| !entry.is_config || entry.due.is_some());
         screen_cache.calendar = calendar_with_dates(&model.cluster, with_value.map(|(id, entry)| (id, entry.due)));
     },
     select,
