@@ -202,8 +202,8 @@ fn split_off_preview(area: Rect, model: &Model) -> (Rect, Option<Rect>) {
 /// hides are counted too, so that typing a filter does not change the layout.
 fn has_short_lists(area: Rect, model: &Model) -> bool {
     let screen = model.screen();
-    // These screens draw more than their lists, so the number of rows does not tell how many lines are free.
-    if matches!(screen, ScreenId::Service(_) | ScreenId::Why { .. }) {
+    // This screen draws more than its lists, so the number of rows does not tell how many lines are free.
+    if matches!(screen, ScreenId::Service(_)) {
         return false;
     }
     let lists = screen.lists().iter().filter_map(|id| model.list(*id));

@@ -32,13 +32,14 @@ fn has_own_layout(screen: &ScreenId) -> bool {
             | ScreenId::Logs { .. }
             | ScreenId::Leak { .. }
             | ScreenId::Join
+            | ScreenId::Why { .. }
     )
 }
 
 /// The area for a preview below what the screen has drawn. `None` if the screen needs no preview, or has no space left.
 pub fn area_below_lists(canvas: &Canvas<'_>, area: Rect, model: &Model) -> Option<Rect> {
     let screen = model.screen();
-    if has_own_layout(screen) || matches!(screen, ScreenId::Why { .. }) {
+    if has_own_layout(screen) {
         return None;
     }
     let free_area = free_space(canvas, area);

@@ -161,7 +161,11 @@ fn draw_history_and_people(canvas: &mut Canvas<'_>, area: Rect, model: &Model, s
 
     let people = people::with_access_to(model, secret);
     let overflows = usize::from(TITLE_HEIGHT) + people.len() > usize::from(people_area.height);
-    let note = if overflows { dim("more in the . menu") } else { Text::default() };
+    let note = if overflows {
+        dim(format!("{} in all; the . menu lists them", format::number(people.len())))
+    } else {
+        Text::default()
+    };
     let table = Table::from_objects(
         vec![Column::untitled(); 2],
         people,
@@ -319,7 +323,7 @@ fn old_version_state(model: &Model, rotation: &Rotation) -> Option<Text> {
     let erasure = ErasureStatus::after_rotation(&model.cluster, rotation);
     // A location is lost if no machine is left that could confirm the erasure of its copy.
     Some(if !erasure.lost_locations.is_empty() {
-        bad(format!("{} v{old_version} is not erased everywhere", symbol::BAD))
+        bad(format!("{} v{old_version} may remain somewhere", symbol::BAD))
     } else if !erasure.is_complete() {
         dim(format!("{} v{old_version} is still to be erased", symbol::WAITING))
     } else if let Some(text) = managers::may_remain_on(&model.cluster, &rotation.secret_id, old_version) {

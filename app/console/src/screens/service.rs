@@ -18,7 +18,7 @@ use super::parts::swarm;
 use super::{Canvas, logs, preview, tasks};
 use crate::model::activity::Event;
 use crate::model::screen_cache::Stack;
-use crate::model::size::{WIDEST, lists_width};
+use crate::model::size::WIDEST;
 use crate::model::{ListId, Model};
 use crate::rows::details::Details;
 use crate::rows::lists;
@@ -72,12 +72,12 @@ fn totals_note(model: &Model) -> Text {
     dim(format!("{}, {}", format::count(model.cluster.services.len(), "service"), format::count(stack_count, "stack")))
 }
 
-/// Draws the tasks, secrets and settings of a service on the left, and its failures and audit records on the right.
+/// Draws the tasks and secrets of a service. Below them are its settings, and beside those its failures and records.
 fn draw_wide_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, service: &Service) {
-    let [left, right] = split_columns(area, lists_width(area.width));
-    let free_area = draw_tasks(canvas, left, model, service, &tasks_table(model, &service.id, left.width));
+    let free_area = draw_tasks(canvas, area, model, service, &tasks_table(model, &service.id, area.width));
     let free_area = list::draw_static(canvas, free_area, "Secrets", Text::default(), &grants_table(model, &service.id));
-    draw_settings(canvas, free_area, model, service);
+    let [left, right] = split_columns(free_area, area.width * 2 / 5);
+    draw_settings(canvas, left, model, service);
 
     let output_area = first_lines(right, logs::failure_output_height(model));
     logs::draw_failure_output(canvas, output_area, model);

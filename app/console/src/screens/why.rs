@@ -10,10 +10,12 @@ use wardroom_view::{copies, format};
 use super::Canvas;
 use super::logs;
 use super::parts::layout::{
-    BLANK_LINE, Height, MARGIN, TITLE_HEIGHT, content_width, first_lines, from_line, split_by_heights, wrap_width,
+    BLANK_LINE, Height, MARGIN, TITLE_HEIGHT, content_width, first_lines, from_line, split_by_heights, split_columns,
+    wrap_width,
 };
 use super::parts::list;
 use super::parts::page::draw_page_title;
+use crate::model::size::{WIDEST, lists_width};
 use crate::model::{ListId, Model, ScreenId, group_name};
 use crate::rows::details::Details;
 use crate::rows::lists::cluster::files;
@@ -39,13 +41,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let area = draw_page_title(canvas, area, "Why", &page_title(model, first_chain, &chains), Text::default());
     let area = draw_pending_erasures(canvas, area, model);
 
-    let max_list_height = (area.height / 2).max(area.height.saturating_sub(EXPLANATION_HEIGHT));
-    let list_height = list::full_height(model, ListId::Why).min(max_list_height).max(MIN_PART_HEIGHT);
-    let explanations_height = area.height.saturating_sub(list_height + BLANK_LINE);
-    let [list_area, mut free_area] = split_by_heights(
-        area,
-        [Height::between(MIN_PART_HEIGHT, list_height), Height::between(MIN_PART_HEIGHT, explanations_height)],
-    );
+    let [list_area, mut free_area] = split(area, model);
     list::draw(canvas, list_area, model, ListId::Why, "From the grant to the program", chains_summary(&chains));
 
     // Explain the selected row first, and then as many other rows with a problem as fit.
@@ -63,6 +59,17 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         free_area = draw_explanation(canvas, free_area, chain, Some(&chain.key) == selected_key);
     }
     logs::draw_failure_output(canvas, first_lines(free_area, logs::failure_output_height(model)), model);
+}
+
+/// Returns the areas of the list and of the explanations, which are beside it on a wide screen.
+fn split(area: Rect, model: &Model) -> [Rect; 2] {
+    if area.width >= WIDEST {
+        return split_columns(area, lists_width(area.width));
+    }
+    let max_list_height = (area.height / 2).max(area.height.saturating_sub(EXPLANATION_HEIGHT));
+    let list_height = list::full_height(model, ListId::Why).min(max_list_height).max(MIN_PART_HEIGHT);
+    let explanations_height = area.height.saturating_sub(list_height + BLANK_LINE);
+    split_by_heights(area, [list_height, explanations_height].map(|height| Height::between(MIN_PART_HEIGHT, height)))
 }
 
 /// Returns the title of the Why screen. Each chain is one row, which traces a secret to a service's task. The title

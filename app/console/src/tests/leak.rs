@@ -67,7 +67,7 @@ fn a_leaked_value_is_reported_until_it_is_gone_and_its_fix_is_one_key_away() {
     let mut play = home(rotated(VersionState::Superseded));
     play.shows(message);
     play.keys("4/webhook<enter>");
-    play.shows("x copies not erased");
+    play.shows("x erasure pending");
     play.keys("1f");
     play.shows("wardroom secret revoke pay_webhook_sig@1");
     assert_eq!(play.changes(), 0, "nothing is destroyed before its name is typed");

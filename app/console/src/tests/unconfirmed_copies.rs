@@ -36,7 +36,7 @@ fn a_lost_copy_is_shown_with_its_secret_until_it_is_written_off() {
     play.shows("the erasure of pay_tls_key was never confirmed");
     play.keys("4/pay_tls_key<enter><enter>");
     play.shows(place);
-    play.shows("v1 is not erased everywhere");
+    play.shows("v1 may remain somewhere");
     play.keys("{write off}");
     play.shows("wardroom secret write-off pay_tls_key");
     assert_eq!(play.last_job().1.stage, wardroom_commands::output::Stage::Plan);

@@ -22,6 +22,7 @@ const MIN_GAP: u16 = 1;
 /// If a table connects its cells with horizontal lines, each gap between columns is widened by at most this much.
 const MAX_EXTRA_GAP_FOR_LINKS: u16 = 6;
 /// When a table is too wide, its last column may be cut down to this width before any column is dropped.
+const MIN_CUT_WIDTH_BEFORE_DROP: u16 = 18;
 const MIN_CUT_WIDTH: u16 = 12;
 /// When a table is too wide, columns that are wider than this may be cut down to it before any column is dropped.
 const MIN_WIDE_COLUMN_CUT_WIDTH: u16 = 32;
@@ -131,6 +132,8 @@ fn has_headings(columns: &[Column]) -> bool {
 /// Cuts the last column, then the widest ones, until the table fits into `space`. Returns the new widths, or `None` if
 /// cutting is not enough.
 fn cut_to_fit(columns: &[Column], widths: &[u16], gap: u16, space: u16) -> Option<Vec<u16>> {
+    let can_drop = columns.iter().zip(widths).any(|(column, width)| column.drop_level > 0 && *width > 0);
+    let min_width = if can_drop { MIN_CUT_WIDTH_BEFORE_DROP } else { MIN_CUT_WIDTH };
     let mut widths = widths.to_vec();
     let last = widths.iter().rposition(|width| *width > 0)?;
     // A number, which is right-aligned, or a time line would be misleading without its end.
@@ -140,8 +143,8 @@ fn cut_to_fit(columns: &[Column], widths: &[u16], gap: u16, space: u16) -> Optio
         if excess == 0 {
             return Some(widths);
         }
-        if can_cut_last && widths[last] > MIN_CUT_WIDTH {
-            widths[last] = widths[last].saturating_sub(excess).max(MIN_CUT_WIDTH);
+        if can_cut_last && widths[last] > min_width {
+            widths[last] = widths[last].saturating_sub(excess).max(min_width);
         } else {
             let widest = (0..widths.len())
                 .filter(|index| widths[*index] > MIN_WIDE_COLUMN_CUT_WIDTH && !columns[*index].is_time_line)
@@ -545,7 +548,7 @@ mod tests {
             fit(&columns, desired_widths, space).widths
         };
         assert_eq!(widths(&[8, 10, 160], 78), [8, 10, 56]);
-        assert_eq!(widths(&[8, 60, 160], 78), [8, 54, 12], "then the widest one");
+        assert_eq!(widths(&[8, 60, 160], 78), [8, 48, 18], "then the widest one");
         assert_eq!(widths(&[8, 10, 160], 25), [0, 10, 13], "then the least important one is dropped");
     }
 

@@ -145,5 +145,5 @@ pub fn describe_backup_retention(view: &ClusterView, backups: &[BackupWithValue]
     }
 
     let created_at = time::day_and_minute(newest_manual.unwrap_or(newest).at_ms);
-    if backups.len() == 1 { format!("from {created_at}") } else { format!("such as that from {created_at}") }
+    if backups.len() == 1 { format!("from {created_at}") } else { format!("up to {created_at}") }
 }

@@ -285,7 +285,8 @@ fn raft_table(status: &v1::StatusResponse, view: &ClusterView) -> Table {
         table.row([
             manager.hostname.clone(),
             manager.raft_id.to_string(),
-            manager.role.clone(),
+            // See `forget_leader_without_quorum`.
+            if manager.role == "leader" && status.leader.is_empty() { "no quorum" } else { &manager.role }.to_owned(),
             manager.term.to_string(),
             manager.last_index.to_string(),
             manager.committed.to_string(),

@@ -60,15 +60,12 @@ pub fn draw_selected(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         ListId::Tasks if let Some(stack) = group_name(row.key) => {
             service::draw_stack_of_tasks(canvas, area, model, stack);
         }
-        ListId::Tasks
-        | ListId::NodeTasks
-        | ListId::ServiceTasks
-        | ListId::RotationTasks
-        | ListId::Readers
-        | ListId::Why => match row.task {
-            Some(task) => draw_task(canvas, area, model, &row, task),
-            None => preview::draw(canvas, area, model),
-        },
+        ListId::Tasks | ListId::NodeTasks | ListId::ServiceTasks | ListId::RotationTasks | ListId::Readers => {
+            match row.task {
+                Some(task) => draw_task(canvas, area, model, &row, task),
+                None => preview::draw(canvas, area, model),
+            }
+        }
         _ => preview::draw(canvas, area, model),
     }
 }
@@ -85,7 +82,6 @@ fn draw_task(canvas: &mut Canvas<'_>, area: Rect, model: &Model, row: &Selection
         (ListId::RotationTasks, Some(secret), _) => {
             secret::draw_newest_versions(canvas, free_area, model, secret);
         }
-        (ListId::Why, Some(secret), _) => secret::draw_preview(canvas, free_area, model, secret),
         (ListId::NodeTasks | ListId::Readers, _, Some(service)) => {
             service::draw_preview(canvas, free_area, model, service);
         }

@@ -7,6 +7,7 @@ use wardroom_view::format;
 
 use super::axis;
 use crate::model::list::PrefixFold;
+use crate::model::size::WIDE;
 use crate::model::{List, ListId, Model};
 use crate::rows::lists::secrets::prefixes;
 use crate::rows::lists::secrets::secret::{name_text, own_team, secret_status, shared_prefix};
@@ -54,10 +55,12 @@ fn title_note(model: &Model, list: &List) -> Text {
     if list.prefixes.is_empty() {
         return Text::default();
     }
+    let total = format::count(list.total, "secret");
     match selection::secret(model).and_then(|secret| prefixes::enclosing_fold(model, &secret.name)) {
         // Name the group that contains the selected secret, because the group's own row may have scrolled out of view.
-        Some((_, fold)) => key("left") + dim(format!(" closes {}*", fold.text)),
-        None => dim(format::count(list.total, "secret")),
+        Some((_, fold)) if model.size.width < WIDE => key("left") + dim(format!(" closes {}*", fold.text)),
+        Some((_, fold)) => key("left") + dim(format!(" closes {}*   {total}", fold.text)),
+        None => dim(total),
     }
 }
 

@@ -369,13 +369,16 @@ impl<'a> Columns<'a> {
     }
 }
 
-/// Returns how many lines the service names may use when the columns are grouped by stack. That is about a fifth of the
-/// area's height.
+/// Returns how many lines the service names may use when the columns are grouped by stack.
 fn name_lines_when_grouped(area: Rect) -> u16 {
     const MIN_HEIGHT_FOR_TWO_LINES: u16 = 10;
-    const MAX_LINES: u16 = 6;
+    const MIN_HEIGHT_FOR_MANY_LINES: u16 = 18;
 
-    if area.height < MIN_HEIGHT_FOR_TWO_LINES { 1 } else { (area.height / 5).clamp(2, MAX_LINES) }
+    match area.height {
+        ..MIN_HEIGHT_FOR_TWO_LINES => 1,
+        MIN_HEIGHT_FOR_TWO_LINES..MIN_HEIGHT_FOR_MANY_LINES => 2,
+        _ => (area.height / 3).min(MAX_NAME_LINES),
+    }
 }
 
 /// Returns the range of x coordinates within which the service names above the matrix must stay.

@@ -230,7 +230,7 @@ fn version_state(model: &Model, distribution: &Distribution<'_>, version: &Versi
     } else if secrets::is_value_stored(view, &secret.id, version.number) {
         dim(format!("{} kept", symbol::NOTHING))
     } else if !ErasureStatus::after_revoke(view, &secret.id, VersionScope::One(version.number)).is_complete() {
-        bad(symbol::BAD) + " not erased".into()
+        bad(symbol::BAD) + " may remain".into()
     } else if managers::may_remain_on(view, &secret.id, version.number).is_some() {
         FileState::Unknown.symbol() + plain(" unknown")
     } else {

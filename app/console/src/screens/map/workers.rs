@@ -9,7 +9,7 @@ use wardroom_view::format;
 
 use super::card::ListedFiles;
 use super::wires::{Delivery, Endpoint};
-use super::{DrawContext, card, make_selectable};
+use super::{DrawContext, MAX_EMBEDDED_WORKERS, card, make_selectable};
 use crate::model::map::{Machine, MachineArea};
 use crate::model::motion::Motion;
 use crate::rows::lists::cluster::files::{self, FileState};
@@ -115,7 +115,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> W
         canvas.paragraph(area, text, Tone::Dim);
         return WorkersLayout { height: 2, shows_tasks: true, endpoints: Vec::new(), rightmost_worker_id: None };
     }
-    let cards_fit = width_per_box(area.width, to_u16(workers.len()), CELL_GAP) >= MIN_CARD_WIDTH;
+    let cards_fit = width_per_box(area.width, to_u16(workers.len()), CELL_GAP) >= min_card_width(context);
     if cards_fit {
         // Workers that sync a Docker Swarm go to the right, next to that Swarm.
         workers.sort_by_key(|node| context.swarms.iter().any(|swarm| swarm.is_synced_from(&node.id)));
@@ -123,6 +123,12 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, context: &DrawContext<'_>) -> W
     } else {
         draw_in_one_box(canvas, area, context, workers)
     }
+}
+
+/// In a narrow card, long names would all be cut to the same few letters. A few workers still get cards.
+fn min_card_width(context: &DrawContext<'_>) -> u16 {
+    let has_long_names = context.task_name_width > MIN_CARD_WIDTH.into();
+    if has_long_names && context.workers.len() > MAX_EMBEDDED_WORKERS { MEDIUM_CARD_WIDTH } else { MIN_CARD_WIDTH }
 }
 
 /// The running animation for a delivery of the selected secret to this worker, if there is one.
@@ -197,7 +203,7 @@ fn draw_in_one_box(
     let names_height = name_grid.row_count(shrunk.len());
     let grid_area = first_lines(grid_area, grid_area.height - names_height);
 
-    let grid = choose_grid(grid_area, large);
+    let grid = choose_grid(grid_area, large, min_card_width(context));
     let rows_per_page = (grid_area.height / grid.cell.height).max(1);
     let page_size = usize::from(grid.cells_per_row) * usize::from(rows_per_page);
     let selected_index = large.iter().position(|node| context.has_focus_within(node)).unwrap_or(0);
@@ -260,7 +266,7 @@ fn name_width(workers: &[&Node]) -> usize {
 
 /// Returns the most detailed grid in which all workers fit. If none is dense enough, returns a grid with one character
 /// per worker, which the caller splits into pages.
-fn choose_grid(area: Rect, workers: &[&Node]) -> Grid {
+fn choose_grid(area: Rect, workers: &[&Node], min_card_width: u16) -> Grid {
     let count = workers.len();
     let tile_width = to_u16(name_width(workers) + MAX_TILE_DOTS + TILE_PADDING);
 
@@ -269,7 +275,7 @@ fn choose_grid(area: Rect, workers: &[&Node]) -> Grid {
     let candidates = [
         (Grid::stretched(Detail::Card, area, WIDE_CARD_WIDTH, count), 1),
         (Grid::stretched(Detail::Card, area, MEDIUM_CARD_WIDTH, count), 1),
-        (Grid::stretched(Detail::Card, area, MIN_CARD_WIDTH + CELL_GAP, count), 1),
+        (Grid::stretched(Detail::Card, area, min_card_width + CELL_GAP, count), 1),
         (Grid::stretched(Detail::Tile, area, tile_width + CELL_GAP, count), 1),
         (Grid::with_cell_width(Detail::Tile, area, tile_width), 2),
         (Grid::with_cell_width(Detail::Symbol, area, 1 + CELL_GAP), 1),

@@ -45,11 +45,9 @@ fn draw_side_by_side(canvas: &mut Canvas<'_>, area: Rect, options: &Options, is_
             (x, y) = (area.x, y + 1);
         }
         let end = canvas.text((x, y), area.right() - x, text);
-        if options.is_chosen(index) {
+        if options.is_chosen(index) && is_focused {
             tint_field(canvas, Rect::new(x, y, end - x, 1), is_focused);
-            if is_focused {
-                canvas.cursor = Some((x + 1, y).into());
-            }
+            canvas.cursor = Some((x, y).into());
         }
         x = end;
     }

@@ -7,7 +7,7 @@ use crate::operations::form::{Field, Input};
 use crate::rows::lists::cluster::machines;
 use crate::screens::parts::text::horizontal_rule;
 use crate::theme::{Tone, symbol};
-use crate::widgets::{SafeText, Text, accent, dim, line, plain, strong, styled, warning};
+use crate::widgets::{SafeText, Text, accent, dim, line, plain, strong, warning};
 
 const ARROW_LABEL: &str = "encrypted";
 /// The widths of a box, including the gap after it. The smallest fits `v1 ••••••`.
@@ -50,7 +50,7 @@ pub fn lines(model: &Model, page: &OperationPage, width: usize, height: usize) -
         let arrow = accent(format!(" {}{} ", symbol::RULE.to_string().repeat(ARROW_LABEL.len() + 2), symbol::RIGHT));
         let indent = name.width() + arrow.width();
         let starts = [dim(format!("{ARROW_LABEL}   ")), name + arrow, Text::default()];
-        let (boxes, _) = boxes(managers.collect(), all_managers, width.saturating_sub(indent), Tone::Accent);
+        let (boxes, _) = boxes(managers.collect(), all_managers, width.saturating_sub(indent));
         let rows =
             starts.into_iter().zip(boxes).map(|(start, row)| plain("").padded(indent - start.width()) + start + row);
         let note_indent = indent.min(width.saturating_sub(note.width()));
@@ -59,7 +59,7 @@ pub fn lines(model: &Model, page: &OperationPage, width: usize, height: usize) -
 
     let centred = |text: Text| plain("").padded((width / 2).saturating_sub(text.width().div_ceil(2))) + text;
     let stem = centred(accent(symbol::VERTICAL)) + dim(format!(" {ARROW_LABEL}"));
-    let (manager_boxes, count) = boxes(managers.collect(), all_managers, width, Tone::Accent);
+    let (manager_boxes, count) = boxes(managers.collect(), all_managers, width);
     let box_width = manager_boxes[0].width() / count;
     let [fork, tips] = fork(count, box_width).map(centred);
     // Each of the three vertical lines takes a share of the spare height.
@@ -74,7 +74,7 @@ pub fn lines(model: &Model, page: &OperationPage, width: usize, height: usize) -
         let all_workers = (format::count(workers.len(), "worker"), dim("no file"));
         let workers = workers.iter().map(|node| (node.hostname.clone(), dim("no file"))).collect();
         rows.extend(gap);
-        rows.extend(boxes(workers, all_workers, width, Tone::Line).0.map(centred));
+        rows.extend(boxes(workers, all_workers, width).0.map(centred));
     }
     rows
 }
@@ -88,7 +88,7 @@ fn fork(count: usize, box_width: usize) -> [Text; 2] {
 }
 
 /// Puts a box for each machine side by side, or one for `all` of them if they do not fit. Also returns their number.
-fn boxes(mut machines: Vec<Machine>, all: Machine, width: usize, tone: Tone) -> ([Text; 3], usize) {
+fn boxes(mut machines: Vec<Machine>, all: Machine, width: usize) -> ([Text; 3], usize) {
     let needed = |(title, _): &Machine| (plain(title).width() + "(  ) ".len()).max(MIN_BOX_WIDTH);
     // An even width has a middle column, once the gap is taken away.
     let share = |count: usize| (width / count).min(MAX_BOX_WIDTH) / 2 * 2;
@@ -97,16 +97,17 @@ fn boxes(mut machines: Vec<Machine>, all: Machine, width: usize, tone: Tone) -> 
     }
     let count = machines.len();
     let inner_width = share(count).max(needed(&machines[0])) - "() ".len();
-    let [top_left, top_right, bottom_right, bottom_left] = symbol::CORNERS.map(|corner| styled(corner, tone));
-    let side = styled(symbol::VERTICAL, tone);
+    let [top_left, top_right, bottom_right, bottom_left] = symbol::CORNERS.map(|corner| line(corner));
+    let side = line(symbol::VERTICAL);
     let [mut top, mut middle, mut bottom] = [""; 3].map(plain);
     for (title, content) in machines {
         let title = plain(format!(" {title} "));
-        let rule = horizontal_rule(inner_width - title.width(), tone);
+        let rule = horizontal_rule(inner_width - title.width(), Tone::Line);
         let content = plain("").padded((inner_width - content.width()) / 2) + content;
         top = top + top_left.clone() + title + rule + top_right.clone() + " ".into();
         middle = middle + side.clone() + content.padded(inner_width) + side.clone() + " ".into();
-        bottom = bottom + bottom_left.clone() + horizontal_rule(inner_width, tone) + bottom_right.clone() + " ".into();
+        bottom =
+            bottom + bottom_left.clone() + horizontal_rule(inner_width, Tone::Line) + bottom_right.clone() + " ".into();
     }
     ([top, middle, bottom], count)
 }

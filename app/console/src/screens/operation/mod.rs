@@ -49,7 +49,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, page: &Operation
     draw_page(canvas, room, model, page);
     let content = Rect { height: room.height - canvas.unused_area(room).height, ..room };
     let frame = content.outer(Margin::new(BOX_INSET, BOX_INSET));
-    canvas.draw_behind(area, frame.outer(Margin::new(MARGIN, 0)), |canvas| draw_screen(canvas, area, model));
+    canvas.draw_behind(area, frame.outer(Margin::new(COLUMN_GAP, 0)), |canvas| draw_screen(canvas, area, model));
     canvas.draw_border(frame, Border::Solid(Tone::Accent));
 }
 

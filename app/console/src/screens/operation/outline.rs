@@ -11,7 +11,7 @@ use crate::screens::parts::layout::rows_that_fit;
 use crate::screens::parts::text::{horizontal_rule, join_texts};
 use crate::theme::{Tone, symbol};
 use crate::widgets::text::{Dots, dots};
-use crate::widgets::{SafeText, Text, accent, bad, dim, heading, line, plain, strong, warning};
+use crate::widgets::{SafeText, Text, accent, bad, dim, heading, line, plain, strong, styled, warning};
 
 const MAX_BRANCHES: usize = 12;
 const MAX_TASK_DOTS: usize = 4;
@@ -194,7 +194,8 @@ fn steps(outline: &Outline, width: usize, has_spare_line: bool) -> Vec<Text> {
         let rule = horizontal_rule(x - track.width(), Tone::Line);
         track = track + rule + step_mark(step);
         titles = titles.padded(x) + strong(&step.title);
-        details = details.padded(x) + dim(format!("{} ", step.detail));
+        details =
+            details.padded(x) + styled(format!("{} ", step.detail), if step.destroys { Tone::Bad } else { Tone::Dim });
     }
     [title + rule + note, track, titles, details].into_iter().chain(bracket).collect()
 }

@@ -270,7 +270,14 @@ fn what_will_remain_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> P
         let head = warning(symbol::WARNING) + plain(format!(" {} ", remainder.what));
         items.extend(hanging_indent(head, indent, wrap_styled(&remainder.advice, width - indent, Tone::Dim)));
     }
-    items.extend(warnings.iter().flat_map(|check| check_lines(check, width)));
+    for check in &warnings {
+        // The reason matters less than what happens.
+        let (what, reason) = check.text.split_at(check.text.find(" because ").unwrap_or(check.text.len()));
+        items.extend(bullet(&level_marker(check.level), what.trim_end_matches(','), width));
+        if !reason.is_empty() {
+            items.extend(bullet(&Text::default(), reason, width).into_iter().map(Text::dimmed));
+        }
+    }
     if items.is_empty() {
         items.push(good(symbol::GOOD) + dim(" no known backup or running program has the value"));
     }

@@ -20,10 +20,10 @@ pub fn run(model: &mut Model) {
     if plan::reload_if_subject_changed(model) {
         return;
     }
-    let is_read_only = model.is_read_only();
+    let refusal = model.operation.as_ref().and_then(|state| refusal_reason(model, state));
     let request_id = model.new_request_id();
     let Some(state) = &mut model.operation else { return };
-    if let Some(reason) = refusal_reason(state, is_read_only, model.now_ms) {
+    if let Some(reason) = refusal {
         state.last_key = LastKey::RefusedRun;
         focus_missing_input(state);
         // If the plan said that the change cannot run, compute it again. The user may have fixed a file or the cluster
@@ -65,9 +65,9 @@ pub fn run_unconfirmed(model: &mut Model, operation: Operation) {
 }
 
 /// Returns the reason why the change cannot run now, or `None` if it can.
-fn refusal_reason(state: &OperationPage, is_read_only: bool, now_ms: i64) -> Option<String> {
+fn refusal_reason(model: &Model, state: &OperationPage) -> Option<String> {
     let Ok(operation) = &state.operation else { return Some("correct the error first".to_owned()) };
-    if is_read_only && operation.changes {
+    if model.is_read_only() && operation.changes {
         return Some("this session is read-only".to_owned());
     }
     if let Some((_, error)) = state.existing_file_error() {
@@ -84,6 +84,9 @@ fn refusal_reason(state: &OperationPage, is_read_only: bool, now_ms: i64) -> Opt
     }
 
     let Some(page_plan) = state.current_plan() else {
+        if model.cluster.has_lost_quorum() {
+            return Some("nothing can be changed without a quorum".to_owned());
+        }
         return Some("the plan was not ready; check it and press the key again".to_owned());
     };
     if state.is_refused() {
@@ -99,7 +102,7 @@ fn refusal_reason(state: &OperationPage, is_read_only: bool, now_ms: i64) -> Opt
             return Some(format!("the name does not match; type {name}, and press enter"));
         }
     }
-    let plan_shown_for_ms = now_ms.saturating_sub(state.plan_shown_at_ms);
+    let plan_shown_for_ms = model.now_ms.saturating_sub(state.plan_shown_at_ms);
     (plan_shown_for_ms < READING_MS).then(|| "read the plan first, then press the key again".to_owned())
 }
 

@@ -98,8 +98,7 @@ pub fn find_team<'a>(model: &'a Model, key: &str) -> Option<&'a Team> {
 pub fn team_cells(model: &Model, team: &Team) -> Vec<Cell> {
     let secrets = format::count(owned_secret_count(&model.screen_cache, team), "secret");
     let services = format::count(access::team_services(&model.cluster, team).len(), "service");
-    let counts = format!("{secrets} and {services}");
-    cells![strong(format!("Team {}", team.name)), dim(format!("owns {counts}: {}", team.patterns.join(", ")))]
+    cells![strong(format!("Team {}", team.name)), dim(format!("owns {secrets}, {services}"))]
 }
 
 fn details(model: &Model, team: &Team) -> Details {

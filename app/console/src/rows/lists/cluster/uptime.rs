@@ -80,7 +80,7 @@ pub fn time_line(model: &Model, node: &Node, terms: &[LeaderTerm], width: usize)
     }
 
     for term in terms.iter().filter(|term| term.leader == node.id) {
-        let until_ms = term.until_ms.unwrap_or(lifetime.end);
+        let until_ms = term.until_ms.or(model.leadership.gone_since_ms).unwrap_or(lifetime.end);
         if until_ms >= lifetime.start {
             track.fill(term.from_ms..until_ms, symbol::FULL, Tone::Accent);
             track.mark(term.from_ms.max(lifetime.start), symbol::LEADER, Tone::Accent);

@@ -298,18 +298,19 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
     Some(vec![time, who, what, others])
 }
 
-/// Returns the note in the last column of an audit record's row.
+/// Returns the note in the last column of an audit record's row. A narrow screen has no room for it.
 ///
 /// The "changes" view hides the receipts with which workers confirm a change, so there the note sums up those of a
-/// rotation or a revocation. Otherwise it is the address of a remote caller, if the screen is wide enough.
+/// rotation or a revocation. Otherwise it is the address of a remote caller.
 fn record_note(model: &Model, record: &AuditRecord) -> String {
-    let is_narrow = model.size.width < WIDE;
+    if model.size.width < WIDE {
+        return String::new();
+    }
     let is_changes_view = *model.screen() == ScreenId::Audit(AuditView::People);
     if is_changes_view && let Some(effects) = model.screen_cache.audit.effects.get(&record.sequence) {
-        let receipts = if is_narrow { format::count(effects.records.len(), "receipt") } else { effects.text() };
-        return format!("{receipts} so far");
+        return format!("{} so far", effects.text());
     }
-    if is_narrow || !is_remote(record) {
+    if !is_remote(record) {
         return String::new();
     }
     // Omit the port to save space. The record's details still show it.

@@ -411,7 +411,7 @@ fn delete_backups_step(model: &Model, exposure: &Exposure) -> Option<FollowUp> {
         key: DELETE_BACKUPS_KEY,
         title: format!("Delete {}", format::count(backups.len(), "backup")),
         summary: remains::describe_backup_retention(&model.cluster, &backups),
-        reason: format!("{sentence}. Whoever has the key of such a backup can read the value there."),
+        reason: format!("{sentence}. Whoever has the key can read the value there, so delete these files yourself."),
         command: "wardroom backup ls".to_owned(),
     })
 }

@@ -88,7 +88,7 @@ pub fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
 
 pub fn secret_status(state: SecretState) -> Status {
     match state {
-        SecretState::Erasing => Status::new(symbol::BAD, Tone::Bad, "copies not erased"),
+        SecretState::Erasing => Status::new(symbol::BAD, Tone::Bad, "erasure pending"),
         SecretState::Failed => Status::new(symbol::WARNING, Tone::Warning, "rolled back"),
         SecretState::Stale => Status::new(symbol::WARNING, Tone::Warning, "too old"),
         SecretState::Rotating => Status::new(symbol::UNDER_WAY, Tone::Accent, "rotating"),
@@ -184,7 +184,9 @@ fn failing_text(origin: &str) -> Text {
 pub fn due_cell(model: &Model, due: Option<(i64, Renewal)>) -> Cell {
     let Some((at_ms, renewal)) = due else { return Text::default().into() };
     let remaining_ms = at_ms.saturating_sub(model.now_ms);
-    let when = if remaining_ms <= 0 {
+    let when = if remaining_ms <= 0 && renewal != Renewal::Manual {
+        "due now".to_owned()
+    } else if remaining_ms <= 0 {
         format!("{} ago", time::age(model.now_ms, at_ms))
     } else if remaining_ms < 2 * time::DAY_MS {
         format!("in {}", time::short_duration(remaining_ms))

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, btree_map};
 use wardroom_api::v1::Secret;
 use wardroom_view::attention::Check;
 use wardroom_view::environments::{self, Variable};
-use wardroom_view::order::Natural;
+use wardroom_view::order::{Natural, natural_order};
 use wardroom_view::{format, history, time};
 
 use crate::input::{Code, char_key, key};
@@ -207,15 +207,20 @@ fn table(model: &Model) -> Table<'_> {
     columns.extend(environments.names.iter().map(Column::new));
     columns.push(Column::new(USED_BY));
     Table::new(columns, || variable_rows(environments), |variable| Some(variable_cells(model, variable)))
-        .sorted_by_name()
         .with_empty_hint("no environments yet", 'i', "to import a .env file")
 }
 
+/// In a long list, the variables with a problem come first.
 fn variable_rows(environments: &Environments) -> Vec<Row<'_>> {
-    let variables = environments.variables.keys();
-    variables
-        .map(|variable| Row::new(variable, variable).with_problem_flag(has_problem(environments, variable)))
-        .collect()
+    const SHORT_LIST_ROWS: usize = 12;
+
+    let row = |variable| Row::new(variable, variable).with_problem_flag(has_problem(environments, variable));
+    let mut rows: Vec<Row<'_>> = environments.variables.keys().map(String::as_str).map(row).collect();
+    rows.sort_by(|a, b| natural_order(&a.name, &b.name));
+    if rows.len() > SHORT_LIST_ROWS {
+        rows.sort_by_key(|row| !row.has_problem);
+    }
+    rows
 }
 
 fn variable_cells(model: &Model, variable: &str) -> Vec<Text> {

@@ -133,13 +133,13 @@ enum VersionPhase {
 impl VersionPhase {
     fn status(self) -> Status {
         match self {
-            Self::ToBeErased => Status::new(symbol::BAD, Tone::Bad, "files remain"),
+            Self::ToBeErased => Status::new(symbol::BAD, Tone::Bad, "to be erased"),
             Self::Arriving => Status::new(symbol::UNDER_WAY, Tone::Accent, "deploying"),
             Self::Unused => Status::new(symbol::WAITING, Tone::Dim, "current"),
             Self::InUse => Status::new(symbol::GOOD, Tone::Good, "in use"),
             Self::Pinned => Status::new(symbol::GOOD, Tone::Warning, "pinned"),
             Self::Failed => Status::new(symbol::BAD, Tone::Bad, "failed"),
-            Self::NotErased => Status::new(symbol::BAD, Tone::Bad, "not erased"),
+            Self::NotErased => Status::new(symbol::BAD, Tone::Bad, "may remain"),
             Self::Unknown => Status::new(symbol::UNKNOWN, Tone::Warning, "unknown"),
             Self::Revoked => Status::new(symbol::NOTHING, Tone::Dim, "revoked"),
             Self::Erased => Status::new(symbol::NOTHING, Tone::Dim, "erased"),

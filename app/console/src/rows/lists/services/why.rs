@@ -9,7 +9,7 @@ use wardroom_view::why::{self, Link, Step, StepResult, TaskChain, Why};
 
 use crate::input::char_key;
 use crate::model::screen_cache::ScreenCache;
-use crate::model::{ListId, Model, ScreenId, group_name};
+use crate::model::{ListId, Model, ScreenId};
 use crate::operations::GrantCell;
 use crate::rows::binding::{Action, Binding};
 use crate::rows::by_stack::ByStack;
@@ -314,10 +314,6 @@ fn link_cell(chain: &Chain<'_>, link: &Link) -> Text {
 /// Stores in `row` the service, the secret and the task that this row of the Why screen is about.
 fn select<'a>(model: &'a Model, row: &mut Selection<'a>) {
     let ScreenId::Why { pairs, .. } = model.screen() else { return };
-    if group_name(row.key).is_some() {
-        // Stacks are listed only for several services, which then share the secret.
-        row.secret = pairs.first().and_then(|pair| model.cluster.secrets.get(&pair.secret_id));
-    }
     let Some(RowKey { pair_index, task_id }) = RowKey::parse(row.key) else { return };
     let Some(pair) = pairs.get(pair_index) else { return };
     row.service = model.cluster.services.get(&pair.service_id);
