@@ -549,7 +549,7 @@ mod tests {
         };
         assert_eq!(widths(&[8, 10, 160], 78), [8, 10, 56]);
         assert_eq!(widths(&[8, 60, 160], 78), [8, 48, 18], "then the widest one");
-        assert_eq!(widths(&[8, 10, 160], 25), [0, 10, 13], "then the least important one is dropped");
+        assert_eq!(widths(&[8, 10, 160], 31), [0, 10, 19], "then the least important one is dropped");
     }
 
     #[test]

@@ -68,7 +68,10 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         draw_flowing(canvas, below(left, grid_height + BLANK_LINE), legend());
         draw_preview(canvas, below(right, HEADINGS_HEIGHT), model);
     } else if inner.height >= MIN_HEIGHT_FOR_PREVIEW {
-        let max_grid_height = inner.height - MIN_HEIGHT_BELOW_GRID.max(inner.height / 3);
+        // The preview lists the environments only if all of them fit.
+        let lists_environments =
+            usize::from(inner.height / 3) > usize::from(MIN_HEIGHT_BELOW_GRID) + environments.names.len();
+        let max_grid_height = inner.height - if lists_environments { inner.height / 3 } else { MIN_HEIGHT_BELOW_GRID };
         let grid_height = full_grid_height.min(max_grid_height);
         let inner = below(inner, blank_line_if(grid_height < max_grid_height));
         draw_grid(canvas, first_lines(inner, grid_height), model, list);
@@ -194,6 +197,7 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
     let viewport = canvas.geometry.viewport(ListId::Variables, list);
     let first_row = viewport.scroll_to(list.position(), list.keys.len(), body.height.into());
     viewport.set_lines(body, (first_row..list.keys.len()).take(body.height.into()));
+    let has_problems = environments.missing > 0 || !environments.shared.is_empty();
     for (row, variable) in body.rows().zip(&list.keys[first_row..]) {
         let is_selected = list.selected.as_ref() == Some(variable);
         let name = SafeText::new(variable).cut_middle(name_width.into());
@@ -204,9 +208,12 @@ fn draw_grid(canvas: &mut Canvas<'_>, area: Rect, model: &Model, list: &List) {
         if is_selected {
             canvas.select(row);
         }
+        // If some rows have a problem, the others are quiet.
+        let is_quiet = has_problems && !variables::has_problem(environments, variable);
         for column in &columns {
             let index = environment_index(column);
             let symbol = presence_symbol(environments.presence(variable, &environments.names[index]));
+            let symbol = if is_quiet { symbol.dimmed() } else { symbol };
             let centre_x = column.x.start + if lines == 1 { to_u16(column.x.len().saturating_sub(1)) / 2 } else { 0 };
             if is_selected && index == selected_environment {
                 draw_selected_cell(canvas, (centre_x, row.y), symbol, Tone::Key);
@@ -288,19 +295,17 @@ fn place_columns(
 ) -> Vec<Heading> {
     let mut columns = Vec::new();
     let mut x = bounds.start;
-    // Where the next name may start on each line.
-    let mut free_x = vec![x; lines.into()];
-    for (index, line) in indexes.zip((0..free_x.len()).cycle()) {
+    let longest_label = (0..environments.names.len()).map(|index| label_width(environments, index, lines)).max();
+    let staggered_distance = (longest_label.unwrap_or(0) + 1).div_ceil(lines).max(1 + COLUMN_GAP);
+    for index in indexes {
         let label_width = label_width(environments, index, lines).min(to_u16(bounds.len()));
         let width = if lines == 1 { label_width } else { 1 };
-        x = x.max(free_x[line]);
         if x + label_width > bounds.end {
             break;
         }
-        free_x[line] = x + label_width + 1;
         // Column 0 of the list holds the names of the variables.
         columns.push(Heading { x: x..x + width, column: index + 1 });
-        x += (width + COLUMN_GAP).max(label_width / lines);
+        x += if lines == 1 { width + COLUMN_GAP } else { staggered_distance };
     }
     columns
 }

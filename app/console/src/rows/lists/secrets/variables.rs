@@ -188,7 +188,7 @@ fn presence_label(presence: Presence) -> &'static str {
 }
 
 /// Whether some environment lacks the variable, or shares its value with another environment.
-fn has_problem(environments: &Environments, variable: &str) -> bool {
+pub fn has_problem(environments: &Environments, variable: &str) -> bool {
     environments.names.iter().any(|name| environments.presence(variable, name) != Presence::Set)
 }
 

@@ -9,6 +9,7 @@ use wardroom_view::why::{self, Link, Step, StepResult, TaskChain, Why};
 
 use crate::input::char_key;
 use crate::model::screen_cache::ScreenCache;
+use crate::model::size::WIDEST;
 use crate::model::{ListId, Model, ScreenId};
 use crate::operations::GrantCell;
 use crate::rows::binding::{Action, Binding};
@@ -34,7 +35,8 @@ pub static WHY: Description = Description {
 };
 
 /// The lines of the screen around the list's rows.
-const OTHER_LINES: usize = 20;
+const OTHER_LINES: usize = 9;
+const EXPLANATION_LINES: usize = 11;
 
 /// One row of the Why screen: the steps by which one secret gets from its grant to one task. If no task has the
 /// secret's file, the row has only the steps that concern the service.
@@ -217,6 +219,8 @@ pub fn table(model: &Model) -> Table<'_> {
         Column::new("FILE"),
         Column::new("PROGRAM"),
     ];
+    // On a wide screen, the explanation of the selected row is beside the list.
+    let explanation_lines = if model.size.width >= WIDEST { 0 } else { EXPLANATION_LINES };
     Table::new(
         columns,
         || chains(model).into_iter().map(chain_row).collect(),
@@ -227,8 +231,7 @@ pub fn table(model: &Model) -> Table<'_> {
         stack_of: Box::new(|key| stack_of_pair(model, RowKey::parse(key)?.pair_index)),
         summary: Box::new(|stack| stack_summary(model, stack)),
         name_width: tasks::max_name_width(model),
-        // The explanation of the selected row needs room too.
-        height: usize::from(model.size.height).saturating_sub(OTHER_LINES),
+        height: usize::from(model.size.height).saturating_sub(OTHER_LINES + explanation_lines),
     })
 }
 
