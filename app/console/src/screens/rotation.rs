@@ -7,7 +7,7 @@ use ratatui::layout::Rect;
 use wardroom_api::v1::{Rotation, RotationPhase, RotationProgress, Task, TaskState};
 use wardroom_api::{ClusterView, Labeled};
 use wardroom_spec::config_name::display_name;
-use wardroom_view::{Capabilities, copies, format, history, members, rotations, secrets, time};
+use wardroom_view::{Capabilities, copies, format, history, managers, members, rotations, secrets, time};
 
 use super::charts::diagram::draw_flat_tree;
 use super::parts::layout::{
@@ -319,7 +319,10 @@ fn success_text(model: &Model, rotation: &Rotation) -> String {
     if is_first_value {
         finished
     } else if kept.is_empty() {
-        format!("{finished} The managers have erased v{old_version}.")
+        match managers::may_remain_on(view, &rotation.secret_id, old_version) {
+            Some(remark) => format!("{finished} v{old_version} {remark}."),
+            None => format!("{finished} The managers have erased v{old_version}."),
+        }
     } else {
         format!("{finished} The managers still store {}.", secrets::version_names(kept))
     }

@@ -92,6 +92,27 @@ fn the_console_wakes_up_when_a_wait_ends() {
 }
 
 #[test]
+fn a_rotation_does_not_say_that_a_stopped_manager_has_erased_the_old_value() {
+    let mut view = cluster();
+    let mut rotation = view.rotation_of_secret("s-db_password").unwrap().clone();
+    rotation.set_phase(v1::RotationPhase::Done);
+    view.rotations.insert(rotation.id.clone(), rotation);
+    let last_index = view.managers["id-mgr-1"].last_index;
+    let secret = view.secrets.get_mut("s-db_password").unwrap();
+    secret.version_index = last_index + 9;
+    for version in &mut secret.versions[..3] {
+        version.set_state(v1::VersionState::Destroyed);
+        version.state_since_ms = i64::MAX / 2;
+    }
+    let mut play = play("");
+    play.show(view.clone());
+    play.keys("8<enter>").shows("The managers have erased v3");
+    view.unreachable_managers.insert("id-mgr-1".into(), "no heartbeat".into());
+    play.show(view);
+    play.hides("The managers have erased");
+}
+
+#[test]
 fn a_grant_on_silent_workers_is_unknown() {
     let mut play = with_silent_workers(NodeState::Down, |_| {});
     play.keys("5]").shows("? unknown");

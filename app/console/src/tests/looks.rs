@@ -188,7 +188,7 @@ fn a_version_in_use_is_not_shown_as_to_be_erased() {
     play.open(ScreenId::Secrets).enter();
     play.shows("v3   * in use");
     play.shows("until v4 is verified");
-    play.hides("to be erased");
+    play.hides("files to erase");
 }
 
 fn log(at: i64, task: &str, text: &str) -> LogLine {

@@ -102,7 +102,7 @@ checks! {
         Warning "services failed to update" "service ls" About::Services("state=paused|rolled");
     };
     EarlierValue "earlier-value" Every "no service is known to use an earlier value" {
-        Warning "services still use an earlier value" "service ls" About::ALL_SERVICES;
+        Warning "services may still use an earlier value" "service ls" About::ALL_SERVICES;
     };
     RotationPaused "rotation-paused" Every "no rotation is paused";
     RotationFailed "rotation-failed" Every "the last rotation of each secret has succeeded" {

@@ -9,7 +9,7 @@ use wardroom_api::{ClusterView, WITHOUT_FILE, service_of};
 use super::{About, Check, Findings, Severity};
 use crate::copies::reads;
 use crate::exposure::remains::describe_readers;
-use crate::{format, grants, rotations, secrets};
+use crate::{format, grants, members, rotations, secrets};
 
 /// After a rotation, we wait at least this long before reporting a program that has not read the new value, because
 /// many programs poll their files.
@@ -38,26 +38,29 @@ pub(super) fn add_findings(
     let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
     let time_to_reread_ms = monitor_ms.max(MIN_TIME_TO_REREAD_MS);
 
-    // The names of the affected tasks, by secret id and cause.
-    let mut affected_tasks: BTreeMap<(&str, Cause), BTreeSet<&str>> = BTreeMap::new();
+    // The affected tasks, by secret id and cause.
+    let mut affected_tasks: BTreeMap<(&str, Cause), Vec<&Task>> = BTreeMap::new();
     for task in tasks.iter().filter(|task| task.state() == TaskState::Running) {
         for used_value in reads::values_in_use(view, task) {
             if let Some(secret_and_cause) = why_outdated(view, spec, task, used_value, time_to_reread_ms, now_ms) {
-                affected_tasks.entry(secret_and_cause).or_default().insert(&task.name);
+                affected_tasks.entry(secret_and_cause).or_default().push(task);
             }
         }
     }
 
-    for ((secret_id, cause), task_names) in affected_tasks {
+    for ((secret_id, cause), tasks) in affected_tasks {
         if rotations::is_secret_rotating(view, secret_id) {
             continue;
         }
         let secret = secret_name(view, secret_id);
         let name = format::service_name(service);
+        let task_names: BTreeSet<String> = tasks.iter().map(|task| format::with_hostnames(view, &task.name)).collect();
+        let is_known = tasks.iter().any(|task| members::is_task_running(view, task));
+        let uses = if is_known { "still uses" } else { "may still use" };
         let what = match cause {
-            Cause::GrantRemoved => format!("service {name} still uses {secret}, although the grant was removed"),
-            Cause::Revoked(number) => format!("service {name} still uses {secret}, although v{number} was revoked"),
-            Cause::Rotated => format!("service {name} still uses an earlier value of {secret}"),
+            Cause::GrantRemoved => format!("service {name} {uses} {secret}, although the grant was removed"),
+            Cause::Revoked(number) => format!("service {name} {uses} {secret}, although v{number} was revoked"),
+            Cause::Rotated => format!("service {name} {uses} an earlier value of {secret}"),
         };
         let when = if cause == Cause::Rotated { "before the rotation, but not since" } else { "earlier" };
         let fix_without_grant =

@@ -264,7 +264,7 @@ fn effect_on_tasks(
     let restart_note =
         format::with_hostnames(view, &describe_possible_restarts(&task_names, update_settings.monitor_ms));
     let may_restart = !task_names.is_empty();
-    let summary = if may_restart { "restart if unread" } else { "no restart" };
+    let summary = if may_restart { "restart if stale" } else { "no restart" };
     Effect { may_restart, ..Effect::simple("get", format!("{files}{restart_note}"), summary) }
 }
 

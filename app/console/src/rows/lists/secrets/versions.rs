@@ -133,7 +133,7 @@ enum VersionPhase {
 impl VersionPhase {
     fn status(self) -> Status {
         match self {
-            Self::ToBeErased => Status::new(symbol::BAD, Tone::Bad, "to be erased"),
+            Self::ToBeErased => Status::new(symbol::BAD, Tone::Bad, "files to erase"),
             Self::Arriving => Status::new(symbol::UNDER_WAY, Tone::Accent, "deploying"),
             Self::Unused => Status::new(symbol::WAITING, Tone::Dim, "current"),
             Self::InUse => Status::new(symbol::GOOD, Tone::Good, "in use"),

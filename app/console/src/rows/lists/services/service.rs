@@ -500,7 +500,7 @@ pub fn rotation_effect(service: &Service, grant: &Grant) -> String {
         return spec.reload_hook().map_or("no restart", effect).to_owned();
     }
     match grant.on_change() {
-        OnChange::Unspecified | OnChange::Auto => "restart if unread".to_owned(),
+        OnChange::Unspecified | OnChange::Auto => "restart if stale".to_owned(),
         OnChange::Swap => "no restart".to_owned(),
         OnChange::Restart => "restarts".to_owned(),
         OnChange::Signal if grant.signal.is_empty() => "sends SIGHUP".to_owned(),
