@@ -186,7 +186,9 @@ fn operation_label(state: &OperationPage, action: Action, is_typing: bool) -> Op
 
         Action::Accept if asks_for_name && state.is_refused() => Some("check again"),
         Action::Accept if asks_for_name => Some(plan_verb.unwrap_or("run it")),
-        Action::Accept if form.focused_list().is_some() => Some("choose"),
+        Action::Accept if let Some(list) = form.focused_list() => {
+            Some(if list.ticked.as_ref().is_some_and(|ticked| !ticked.is_empty()) { "continue" } else { "choose" })
+        }
         Action::Accept if is_typing || (form.focused_field().is_some() && state.operation.is_err()) => Some("continue"),
         Action::Accept if awaits_enter => Some("continue"),
 

@@ -102,6 +102,7 @@ fn a_rotation_does_not_say_that_a_stopped_manager_has_erased_the_old_value() {
     secret.version_index = last_index + 9;
     for version in &mut secret.versions[..3] {
         version.set_state(v1::VersionState::Destroyed);
+        version.key_check.clear();
         version.state_since_ms = i64::MAX / 2;
     }
     let mut play = play("");

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::host_files::{CONTAINER, short_unit_name};
-use wardroom_api::v1::{Executor, FileRecord, Service, ServiceSpec, Task, TaskState};
+use wardroom_api::v1::{Executor, FileRecord, Grant, Service, ServiceSpec, Task, TaskState};
 use wardroom_api::{ClusterView, WITHOUT_FILE, service_of};
 
 use super::{About, Check, Findings, Severity};
@@ -65,6 +65,11 @@ pub(super) fn add_findings(
         let when = if cause == Cause::Rotated { "before the rotation, but not since" } else { "earlier" };
         let fix_without_grant =
             format!("; restart its tasks only if they do not need the file, because {WITHOUT_FILE}");
+        // A revoked grant does not name its secret.
+        let is_read_grant = |grant: &&Grant| {
+            let mut values = tasks.iter().flat_map(|task| reads::values_in_use(view, task));
+            values.any(|value| value.secret_id == secret_id && granted_target(value) == grant.target)
+        };
         let (fix, command) = match spec.executor() {
             Executor::Files => ("", reads::reread_command(spec, secret)),
             // A new task would wait for a value, so a restart would stop the service.
@@ -77,7 +82,7 @@ pub(super) fn add_findings(
                 format!("wardroom service logs {name}"),
             ),
             _ if cause == Cause::GrantRemoved
-                && let Some(grant) = service.revoked_grants.iter().find(|grant| grant.secret_name == secret) =>
+                && let Some(grant) = service.revoked_grants.iter().find(is_read_grant) =>
             {
                 (
                     "; give it a new secret, or omit --secret-add if it does not need the file",
@@ -173,6 +178,11 @@ fn has_current_value(view: &ClusterView, secret_id: &str) -> bool {
     view.secrets.get(secret_id).is_some_and(|secret| secret.current != 0)
 }
 
+/// For a value inside a template, this is the secret file from which the value was inserted.
+fn granted_target(value: &FileRecord) -> &str {
+    value.insertion().map_or(&value.target, |insertion| insertion.input)
+}
+
 /// Checks whether the secret value that a task's program last read is outdated. If so, returns the id of the secret to
 /// report and the cause.
 ///
@@ -185,11 +195,7 @@ fn why_outdated<'a>(
     time_to_reread_ms: i64,
     now_ms: i64,
 ) -> Option<(&'a str, Cause)> {
-    // For a value inside a template, examine the secret file from which the value was inserted.
-    let target = match used_value.insertion() {
-        Some(insertion) => insertion.input,
-        None => &used_value.target,
-    };
+    let target = granted_target(used_value);
     let Some(file) = task.files.iter().find(|file| file.target == target) else {
         // The task no longer has the file. If the grant still exists, the file was taken away by a revocation.
         let is_granted =

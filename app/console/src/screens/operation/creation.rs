@@ -97,7 +97,7 @@ fn boxes(mut machines: Vec<Machine>, all: Machine, width: usize) -> ([Text; 3], 
     }
     let count = machines.len();
     let inner_width = share(count).max(needed(&machines[0])) - "() ".len();
-    let [top_left, top_right, bottom_right, bottom_left] = symbol::CORNERS.map(|corner| line(corner));
+    let [top_left, top_right, bottom_right, bottom_left] = symbol::CORNERS.map(line);
     let side = line(symbol::VERTICAL);
     let [mut top, mut middle, mut bottom] = [""; 3].map(plain);
     for (title, content) in machines {

@@ -21,7 +21,7 @@ const NUMBER_WIDTH: u16 = 8;
 /// A field shrinks to this width to leave room for its hint.
 const MIN_TEXT_WIDTH: u16 = 14;
 /// The width that a field needs in addition to its content: both edges and the cursor.
-const FIELD_PADDING: u16 = 3;
+pub const FIELD_PADDING: u16 = 3;
 /// An open list leaves at least this many lines for the plan.
 const PLAN_HEIGHT_WHILE_CHOOSING: u16 = 9;
 /// With this many lines, blank lines separate the groups of fields. The short plan of a new secret allows that sooner.

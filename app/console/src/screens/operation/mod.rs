@@ -284,5 +284,6 @@ fn draw_confirmation(canvas: &mut Canvas<'_>, area: Rect, page: &OperationPage, 
     let is_mistyped = !expected_name.starts_with(page.confirmation.text().trim());
     let warning = if is_mistyped { bad(format!("{} no match", symbol::BAD)) } else { Text::default() };
     let field = Rect { x, y, width: width_from(area, x), height: 1 };
-    form::draw_line(canvas, field, form::TEXT_WIDTH, &page.confirmation, warning, page.name_to_confirm().is_some());
+    let width = form::TEXT_WIDTH.max(to_u16(expected_name.len()).saturating_add(form::FIELD_PADDING));
+    form::draw_line(canvas, field, width, &page.confirmation, warning, page.name_to_confirm().is_some());
 }

@@ -3,8 +3,8 @@
 
 use std::collections::BTreeMap;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::CheckLevel;
+use wardroom_api::{ClusterView, OUTAGE};
 use wardroom_commands::output::{Overview, Plan};
 use wardroom_view::format::number;
 use wardroom_view::plan_text::{Outline, PlanLine, RouteChange, Verb, summary};
@@ -273,7 +273,7 @@ fn what_will_remain_part(plan: &Plan, warnings: &[&PlanLine], width: usize) -> P
     for check in &warnings {
         // The reason matters less than what happens.
         let (what, reason) = check.text.split_at(check.text.find(" because ").unwrap_or(check.text.len()));
-        items.extend(bullet(&level_marker(check.level), what.trim_end_matches(','), width));
+        items.extend(bullet(&level_marker(check.level), what, width));
         if !reason.is_empty() {
             items.extend(bullet(&Text::default(), reason, width).into_iter().map(Text::dimmed));
         }
@@ -334,7 +334,9 @@ fn names_by_prefix(names: &[&str], width: usize) -> Vec<Text> {
 
 /// Wraps the text of a check or a step, and puts a symbol for its severity in front.
 fn check_lines(check: &PlanLine, width: usize) -> Vec<Text> {
-    bullet(&level_marker(check.level), &check.text, width)
+    let indent = usize::from(MARKER_WIDTH);
+    let tone = if check.text.contains(OUTAGE) { Tone::Warning } else { Tone::Plain };
+    hanging_indent(level_marker(check.level), indent, wrap_styled(&check.text, width.saturating_sub(indent), tone))
 }
 
 /// Wraps a text as an item of a list, with the marker before its first line.

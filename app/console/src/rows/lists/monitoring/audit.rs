@@ -16,8 +16,8 @@ use crate::model::{AuditView, Fields, Filter, List, ListId, Model, ScreenId, Tab
 use crate::rows::binding::{Action, Binding};
 use crate::rows::details::{Details, Properties, date_and_age, labelled};
 use crate::rows::{Description, Row, Selection, Table};
-use crate::theme::symbol;
-use crate::widgets::{Column, SafeText, Text, accent, bad, dim, good, plain, strong, warning};
+use crate::theme::{Tone, symbol};
+use crate::widgets::{Column, SafeText, Text, accent, bad, dim, good, plain, strong, styled, warning};
 
 pub static AUDIT: Description = Description {
     tabs: &[
@@ -104,8 +104,16 @@ pub fn record_row(record: &AuditRecord) -> Row<'_> {
 /// Describes what an audit record says was done, without saying who did it. For example, `rotated db_password to v8`.
 pub fn sentence(model: &Model, record: &AuditRecord) -> Text {
     let sentence = history::describe_record(&model.cluster, record);
+    let tone = match record.action.as_str() {
+        "secret.revoke" | "secret.shred" if has_succeeded(record) => Tone::Bad,
+        "secret.rotate" => Tone::Accent,
+        _ => Tone::Plain,
+    };
     // The suffix may quote the record's stored detail, in which a change is written as `BEFORE -> AFTER`.
-    plain(sentence.verb) + " ".into() + strong(sentence.object) + plain(sentence.suffix.replace("->", symbol::TO))
+    styled(sentence.verb, tone)
+        + " ".into()
+        + strong(sentence.object)
+        + plain(sentence.suffix.replace("->", symbol::TO))
 }
 
 /// Describes a record in one line: when it happened, and who did what.
@@ -291,7 +299,7 @@ fn row_cells(model: &Model, key: &str) -> Option<Vec<Text>> {
     if !is_open && model.size.width >= WIDE {
         let records = sequences[1..].iter().take(RECORDS_LISTED).filter_map(|sequence| model.record(*sequence));
         let mut names: Vec<String> =
-            records.map(|record| history::describe_record(&model.cluster, record).object.to_string()).collect();
+            records.map(|record| history::describe_record(&model.cluster, record).object).collect();
         names.dedup();
         others = others + dim(SafeText::from(format!(": {}", names.join(", "))).cut(usize::from(model.size.width) / 4));
     }
