@@ -161,7 +161,14 @@ pub fn elections(view: &ClusterView) -> Vec<Election> {
         |election: &Election| view.managers.get(&election.leader).map_or_default(|status| status.elections.as_slice());
     let mut reports = Vec::new();
     for status in view.managers.values() {
-        for same_term in status.elections.chunk_by(|a, b| a.term == b.term) {
+        // A restarted manager first reports the leader that it remembers, and then corrects that at once.
+        let elections = match status.elections.as_slice() {
+            [first, next, ..] if next.gap_ms == 0 && first.at_ms.abs_diff(next.at_ms) < SAME_ELECTION_MS => {
+                &status.elections[1..]
+            }
+            elections => elections,
+        };
+        for same_term in elections.chunk_by(|a, b| a.term == b.term) {
             reports.extend(same_term.iter().enumerate().map(|(index, report)| (report, index > 0)));
         }
     }
@@ -176,15 +183,23 @@ pub fn elections(view: &ClusterView) -> Vec<Election> {
         let has_resumed = is_repeated && (own_report.is_some() || has_winner_restarted);
         match merged.last() {
             Some(last) if last.term == report.term && (!has_resumed || is_same(last, report)) => {}
-            // Each manager measures a different time without a leader. Preferring the winner's keeps the figure from
-            // changing as managers come and go. But a winner that has restarted cannot know it.
+            // Each manager measures a different time without a leader. Only the winner's is complete, unless it has
+            // resumed its term after a restart.
             _ => merged.push(Election {
-                gap_ms: own_report.filter(|_| !is_repeated).unwrap_or(report).gap_ms,
+                gap_ms: if is_repeated { report.gap_ms } else { own_report.map_or_default(|own| own.gap_ms) },
                 ..report.clone()
             }),
         }
     }
     merged
+}
+
+/// Whether so many managers have a full disk that the leader refuses most changes.
+pub fn lack_disk_space(view: &ClusterView) -> bool {
+    let voters = Vec::from_iter(managers(view).into_iter().filter(|manager| !manager.is_learner));
+    let is_full = |voter: &&Manager<'_>| voter.is_reachable() && voter.status.is_some_and(|status| status.is_disk_full);
+    let full_count = voters.iter().filter(is_full).count();
+    full_count > 0 && 2 * full_count >= voters.len()
 }
 
 /// Counts the voting managers by their state, to decide whether they have a quorum.
@@ -291,8 +306,11 @@ mod tests {
         view.managers.extend([status("b", seen_by_b)]);
         assert_eq!(elections(&view), [election(3, 499, 4)]);
         let seen_by_b = vec![election(3, 500, 6), election(3, 60_100, 39_000)];
-        view.managers.extend([status("a", vec![election(3, 60_000, 0)]), status("b", seen_by_b.clone())]);
-        assert_eq!(elections(&view), seen_by_b);
+        view.managers.extend([status("a", vec![election(3, 60_000, 0)]), status("b", seen_by_b)]);
+        assert_eq!(elections(&view), [election(3, 500, 0), election(3, 60_100, 39_000)]);
+
+        view.managers = [status("b", vec![election(2, 70_000, 0), election(3, 70_020, 0)])].into();
+        assert_eq!(elections(&view), [election(3, 70_020, 0)], "term 2 had ended long before");
     }
 
     #[test]

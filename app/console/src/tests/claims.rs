@@ -114,6 +114,17 @@ fn a_rotation_does_not_say_that_a_stopped_manager_has_erased_the_old_value() {
 }
 
 #[test]
+fn a_plan_warns_of_full_disks() {
+    let mut view = cluster();
+    for status in view.managers.values_mut() {
+        status.is_disk_full = true;
+    }
+    let mut play = play("");
+    play.show(view);
+    play.keys("nnew_key<enter>").shows("the managers' disks are full");
+}
+
+#[test]
 fn a_grant_on_silent_workers_is_unknown() {
     let mut play = with_silent_workers(NodeState::Down, |_| {});
     play.keys("5]").shows("? unknown");

@@ -123,7 +123,7 @@ fn the_last_entries_of_a_leader_that_was_cut_off_stay_uncommitted() {
     assert!(cells(&mut play, "mgr-2").contains("##|::"));
     play.shows("2 entries of term 40 never committed; last known log, 11:58:09");
     play.keys("<right><right>").shows("not committed, so it has changed nothing");
-    play.shows("mgr-2 was elected after mgr-1 became unreachable");
+    play.shows("mgr-2 was elected to replace mgr-1");
 }
 
 #[test]

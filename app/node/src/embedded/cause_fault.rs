@@ -81,8 +81,9 @@ impl Cluster {
             return Ok(FaultResponse { text, gap_ms: 0 });
         }
 
-        // In slow motion the caller wants to watch the election, so the response does not wait for its end.
-        if node.environment.faults.is_slowed.load(Ordering::Relaxed) {
+        // In slow motion the caller wants to watch the election, so the response does not wait for its end. With
+        // a full disk, the write that shows its end may be refused.
+        if node.environment.faults.is_slowed.load(Ordering::Relaxed) || self.nodes.iter().any(is_disk_full) {
             self.apply_fault(index, fault).await?;
             return Ok(FaultResponse { text: text + "; it was the leader", gap_ms: 0 });
         }
@@ -194,9 +195,9 @@ fn is_disk_full(node: &ClusterNode) -> bool {
     node.environment.faults.is_disk_full.load(Ordering::Relaxed)
 }
 
-/// Whether the node has a manager that can take part in a write: it runs, is connected, and has free disk space.
+/// Whether the node has a manager that can take part in a write: it runs and is connected.
 fn can_write(node: &ClusterNode) -> bool {
-    node.router.manager().is_some() && node.environment.faults.link() == Link::Up && !is_disk_full(node)
+    node.router.manager().is_some() && node.environment.faults.link() == Link::Up
 }
 
 /// Returns the term in which the node's manager believes that it leads, or `None` if it does not.

@@ -66,7 +66,7 @@ async fn a_leader_can_have_a_fault_while_all_disks_are_full() {
     }
     let leader = leader(&cluster).await;
     let caused = cause(&client, Fault::Cut, &leader).await.unwrap();
-    assert!(caused.text.ends_with("too few managers remain to accept writes"), "{caused:?}");
+    assert!(caused.text.ends_with("; it was the leader"), "{caused:?}");
     cluster.shutdown().await;
 }
 

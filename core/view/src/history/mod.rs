@@ -295,7 +295,7 @@ pub enum TermCause {
     StepDown,
     /// The previous leader was elected again.
     Reelection,
-    /// The previous leader became unreachable without handing over.
+    /// Nobody asked the previous leader to step down. It became unreachable, or its disk was full.
     LeaderLost,
 }
 
@@ -455,7 +455,7 @@ mod tests {
         view.audit.insert(1, handed);
         let described: Vec<_> = leader_terms(&view).into_iter().map(|term| (term.cause, term.until_ms)).collect();
         let expected =
-            [(None, Some(4900)), (Some(TermCause::StepDown), Some(89_600)), (Some(TermCause::LeaderLost), None)];
+            [(None, Some(5000)), (Some(TermCause::StepDown), Some(89_600)), (Some(TermCause::LeaderLost), None)];
         assert_eq!(described, expected);
 
         let dated_before_election = AuditRecord { sequence: 1, at_ms: 4980, ..change("leader.step-down", "b") };

@@ -7,6 +7,7 @@ use wardroom_api::v1::CheckLevel;
 use wardroom_api::{ClusterView, OUTAGE};
 use wardroom_commands::output::{Overview, Plan};
 use wardroom_view::format::number;
+use wardroom_view::managers;
 use wardroom_view::plan_text::{Outline, PlanLine, RouteChange, Verb, summary};
 
 use super::{creation, outline, routes};
@@ -102,7 +103,7 @@ pub fn lay_out(model: &Model, page: &OperationPage, width: usize, height: usize)
     let (verdict, mut parts) = if plan.plan.revoked.is_empty() {
         let build = |height| change_parts(&model.cluster, page, overview, &checks, &main_steps, (width, height));
         let may_scroll = !details.is_empty() || total_height(&build(height)) > height;
-        let (verdict, long_verdict) = place_verdict(page, overview, width, may_scroll);
+        let (verdict, long_verdict) = place_verdict(&model.cluster, page, overview, width, may_scroll);
         let height = height.saturating_sub(long_verdict.len());
         let mut parts = build(height);
         parts.insert(1, creation::lines(model, page, width, height.saturating_sub(total_height(&parts).max(1))));
@@ -215,8 +216,14 @@ fn change_parts(
 
 /// Returns the verdict, the sentence on whether the operation can go ahead, if it fits beside the title. Otherwise
 /// returns an empty text, and the wrapped lines with which the plan starts.
-fn place_verdict(page: &OperationPage, overview: &Overview, width: usize, may_scroll: bool) -> (Text, Vec<Text>) {
-    let (level, sentence) = verdict(page, overview);
+fn place_verdict(
+    view: &ClusterView,
+    page: &OperationPage,
+    overview: &Overview,
+    width: usize,
+    may_scroll: bool,
+) -> (Text, Vec<Text>) {
+    let (level, sentence) = verdict(view, page, overview);
     let verdict = level_marker(level) + plain(format!(" {sentence}"));
     let scroll_hint_width = if may_scroll { SCROLL_HINT_WIDTH } else { 0 };
     if title(page).len() + TITLE_SPACING + verdict.width() + scroll_hint_width <= width {
@@ -226,7 +233,7 @@ fn place_verdict(page: &OperationPage, overview: &Overview, width: usize, may_sc
 }
 
 /// Returns the sentence that says whether the operation can go ahead, and the level that decides its symbol.
-fn verdict<'a>(page: &OperationPage, overview: &'a Overview) -> (CheckLevel, &'a str) {
+fn verdict<'a>(view: &ClusterView, page: &OperationPage, overview: &'a Overview) -> (CheckLevel, &'a str) {
     let text = &overview.text;
     let changes_nothing = page.operation.as_ref().is_ok_and(|operation| !operation.changes);
     let is_checked = page.plan.as_ref().is_some_and(|plan| plan.plan.is_checked);
@@ -234,6 +241,7 @@ fn verdict<'a>(page: &OperationPage, overview: &'a Overview) -> (CheckLevel, &'a
     // and for an operation so dangerous that the user must type a name to confirm it.
     match text.level {
         CheckLevel::Ok if changes_nothing => (CheckLevel::Ok, "this changes nothing in the cluster"),
+        CheckLevel::Ok if managers::lack_disk_space(view) => (CheckLevel::Warn, "the managers' disks are full"),
         CheckLevel::Ok if !is_checked => (CheckLevel::Unspecified, &text.verdict),
         CheckLevel::Ok if page.needs_name_confirmation() => (CheckLevel::Unspecified, "nothing prevents it"),
         level => (level, &text.verdict),

@@ -253,7 +253,7 @@ fn describe_election(model: &Model, term: &LeaderTerm, previous_term: Option<&Le
         Some(previous) if previous.term == term.term => "resumed after an outage".to_owned(),
         Some(previous) if previous.leader == term.leader => "was elected again".to_owned(),
         Some(previous) if term.cause == Some(TermCause::LeaderLost) => {
-            format!("was elected after {} became unreachable", view.hostname(&previous.leader))
+            format!("was elected to replace {}", view.hostname(&previous.leader))
         }
         Some(previous) => format!("took over when {} was asked to step down", view.hostname(&previous.leader)),
     };
