@@ -42,7 +42,7 @@ const STATES_BY_IMPORTANCE: [SecretState; 8] = [
 ];
 
 /// Sets the rows of `list` to the secrets grouped by name prefix. Returns false, and changes nothing, if there are too
-/// few secrets or their names have too little in common. At first, the small groups in use are open, as far as they fit.
+/// few secrets or their names have too little in common. At first, the small groups in use are open if they fit.
 pub fn set_folded_rows(model: &Model, list: &mut List) -> bool {
     if model.cluster.secret_count().saturating_sub(model.secrets.config_count()) <= UNFOLDED_SECRETS_MAX {
         return false;
