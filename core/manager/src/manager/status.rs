@@ -371,7 +371,8 @@ fn disk_problems(hostname: &str, is_full: bool, log: &v1::LogStatus) -> Vec<Stri
     let mut problems = Vec::new();
     if is_full {
         problems.push(format!(
-            "the disk of manager {hostname} is almost full, so it refuses changes while it leads; free up space on that disk"
+            "the disk of manager {hostname} is almost full, so it refuses changes while it leads; \
+             free up space on that disk"
         ));
     }
     if log.unsaved_snapshot_bytes > 0 {
