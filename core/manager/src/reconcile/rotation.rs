@@ -9,6 +9,7 @@ use wardroom_state::State;
 use wardroom_state::command::Command;
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState};
 use wardroom_state::model::ids::SecretId;
+use wardroom_state::model::node::NodeState;
 use wardroom_state::model::rotation::{Rotation, RotationPhase, RotationProgress};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
 
@@ -37,13 +38,16 @@ pub(crate) fn decide(state: &State, usage: &Usage, now_ms: i64) -> Decision {
 /// each service that the rotation affects.
 fn advance(state: &State, usage: &Usage, rotation: &Rotation, queues: &[RolloutQueue<'_>], decision: &mut Decision) {
     let mut progress = count_progress(state, rotation, queues, decision);
-    let (phase, message) = match rotation.phase {
+    let (mut phase, mut message) = match rotation.phase {
         RotationPhase::RollingBack => next_rollback_phase(state, rotation, queues),
         _ => next_forward_phase(state, rotation, queues, &progress),
     };
     // A replacement starts with the new version, and must be watched before the old one may be erased.
-    if phase == RotationPhase::Done && queues.iter().any(|queue| awaits_takeover(queue, usage)) {
-        return;
+    if phase == RotationPhase::Done
+        && let Some(queue) = queues.iter().find(|queue| awaits_takeover(queue, usage))
+    {
+        phase = rotation.phase;
+        message = format!("waits for service {} to move off a node that is down", queue.service.spec.name);
     }
     for (counts, queue) in progress.iter_mut().zip(queues) {
         count_swarm_tasks(queue, rotation, counts);
@@ -255,7 +259,10 @@ fn explain_wait_for_readers(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Op
     }
 
     let name = &queue.service.spec.name;
-    if !lagging_tasks.iter().any(|task| queue.missed_read_deadline(task)) {
+    let mut nodes = lagging_tasks.iter().filter_map(|task| queue.state.nodes().get(task.node.as_ref()?));
+    if let Some(node) = nodes.find(|node| node.state != NodeState::Ready) {
+        Some(format!("waits for node {}, which is not responding", node.hostname))
+    } else if !lagging_tasks.iter().any(|task| queue.missed_read_deadline(task)) {
         Some(format!("waits for the programs of service {name} to read the new version"))
     } else if queue.service.is_paused() {
         Some(RotationMessage::ReadersPaused { service: name }.to_string())

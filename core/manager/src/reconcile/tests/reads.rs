@@ -3,6 +3,7 @@
 
 use wardroom_state::command::Command;
 use wardroom_state::model::ids::{RotationId, SecretId, ServiceId, TaskId};
+use wardroom_state::model::node::NodeState;
 use wardroom_state::model::rotation::{RotationPhase, RotationSteer};
 use wardroom_state::model::service::{
     Executor, FailureAction, Grant, OnChange, RestartCondition, RollOrder, ServiceSpec, UpdateState,
@@ -63,6 +64,15 @@ fn a_program_that_reads_the_new_version_keeps_running_and_is_watched() {
     cluster.settle();
     assert_eq!(cluster.phase(&id), RotationPhase::Done);
     assert_eq!(cluster.live_ids(), before);
+}
+
+#[test]
+fn a_rotation_blames_no_program_for_a_silent_node() {
+    let mut cluster = web(Programs::ReadAtStart, 1, &["db"], |_| {});
+    cluster.node_state("w1", NodeState::Unknown);
+    let id = cluster.rotate("db");
+    cluster.rounds();
+    assert_eq!(message(&cluster, &id), "waits for node host-w1, which is not responding");
 }
 
 #[test]

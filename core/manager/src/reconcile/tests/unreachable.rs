@@ -231,6 +231,7 @@ fn a_rotation_watches_a_task_that_is_about_to_move() {
     let rotation = cluster.rotate("db");
     cluster.settle();
     assert_eq!((cluster.phase(&rotation), cluster.placed()), (RotationPhase::Rolling, vec!["web.1@w1".to_owned()]));
+    assert_eq!(cluster.state.rotations()[&rotation].message, "waits for service web to move off a node that is down");
     cluster.settle_in_time();
     assert_eq!(cluster.phase(&rotation), RotationPhase::Done);
     let progress = &cluster.state.rotations()[&rotation].progress[0];
