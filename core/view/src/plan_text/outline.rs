@@ -53,7 +53,8 @@ impl Outline {
         let reachable_count = managers::managers(view).len().saturating_sub(view.unreachable_managers.len());
         let mut steps = vec![step(Step::Store, format!("on {}", format::count(reachable_count, "manager")))];
 
-        let task_count: usize = services.iter().map(|service| service.desired_tasks).sum();
+        let task_count: usize =
+            services.iter().map(|service| service.desired_tasks.saturating_sub(service.stranded_tasks)).sum();
         let monitor_times: BTreeSet<u64> =
             services.iter().map(|service| service.spec.update_or_default().monitor_ms).collect();
         if let Some(longest_ms) = monitor_times.last().filter(|_| task_count > 0) {

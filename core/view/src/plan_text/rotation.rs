@@ -76,6 +76,14 @@ pub(super) fn describe(plan: &Plan, rotated: &PlannedRotation, view: &ClusterVie
     if let Some(text) = super::cut_off_warning(view, services.iter().map(|service| service.id), &plan.stays) {
         lines.push(PlanLine { level: CheckLevel::Warn, ..PlanLine::sentence("", text) });
     }
+    // A rotation waits neither for tasks without a node, nor for those on a node that is down.
+    if rotated.erases_old
+        && services.iter().any(|service| service.desired_tasks > 0)
+        && services.iter().all(|service| service.stranded_tasks >= service.desired_tasks)
+    {
+        let text = "no task can try the new value now, so the old one may be erased without a check";
+        lines.push(PlanLine { level: CheckLevel::Warn, ..PlanLine::sentence("", text) });
+    }
     Description { erasure_delay, lines, outline }
 }
 
@@ -88,6 +96,8 @@ pub(super) struct AffectedService<'a> {
     pub grants: Vec<&'a Grant>,
     pub running_tasks: usize,
     pub desired_tasks: usize,
+    /// The number of tasks that have no node, or whose node is down.
+    pub stranded_tasks: usize,
     pub effect: Effect,
     /// Why the service's tasks are already failing, if they are.
     failure_reason: Option<String>,
@@ -125,6 +135,7 @@ impl<'a> AffectedService<'a> {
     ) -> Option<Self> {
         let active_tasks: Vec<&Task> = tasks.iter().copied().filter(|task| format::is_active(task)).collect();
         let running_tasks = active_tasks.iter().filter(|task| task.state() == TaskState::Running).count();
+        let is_stranded = |task: &Task| task.node_id.is_empty() || members::is_task_unreachable(view, task);
         let spec = service.spec.as_ref()?;
         Some(Self {
             id: &service.id,
@@ -132,6 +143,7 @@ impl<'a> AffectedService<'a> {
             spec,
             running_tasks,
             desired_tasks: if spec.global { active_tasks.len() } else { spec.replicas as usize },
+            stranded_tasks: active_tasks.iter().filter(|task| is_stranded(task)).count(),
             effect: effect_on_tasks(view, spec, &active_tasks, running_tasks, &grants),
             grants,
             failure_reason: service_status::current_failure_reason(view, service, tasks, now_ms),

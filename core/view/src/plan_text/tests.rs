@@ -129,3 +129,13 @@ fn a_grant_names_cut_off_tasks_and_does_not_count_them() {
     assert_eq!(grants::condense(&mut Plan::default(), &edits, &view)[0].text, "no task can be reached now");
     assert!(grants::cut_off_warning(&edits, &view).unwrap().starts_with("web.1 on w2 cannot be reached"));
 }
+
+#[test]
+fn a_plan_warns_if_no_task_can_try_the_new_value() {
+    let mut view = view(&["db"]);
+    service(&mut view, "web", "", &["db"], &[TaskState::Pending]);
+    let task = Task { node_id: String::new(), created_at_ms: NOW, ..view.tasks["web1"].clone() };
+    view.tasks.insert(task.id.clone(), task);
+    let warns = |erases_old| described(&view, erases_old).1.iter().any(|line| line.contains("without a check"));
+    assert!(warns(true) && !warns(false));
+}
