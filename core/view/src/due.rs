@@ -189,6 +189,14 @@ fn describe_secret_event(secret: &Secret, at_ms: i64, renewal: Renewal) -> Strin
     }
 }
 
+/// The command that renews an operator's certificate or token. A renewal keeps the lifetime by default, which would
+/// not end the warning about a short-lived certificate.
+pub(crate) fn renew_command(operator: &Operator) -> String {
+    let lifetime_ms = operator.certificate_not_after_ms.saturating_sub(operator.certificate_not_before_ms);
+    let is_short = operator.role() != OperatorRole::Runner && (1..=WARNING_PERIOD_MS).contains(&lifetime_ms);
+    format!("wardroom operator renew {}{}", operator.name, if is_short { " --expiry 90d" } else { "" })
+}
+
 /// The expiry of an operator's certificate or a runner's token, if it has one.
 fn operator_expiry(operator: &Operator) -> Option<DueItem> {
     let (_, expires_ms) = members::operator_lifetime(operator);
@@ -204,7 +212,7 @@ fn operator_expiry(operator: &Operator) -> Option<DueItem> {
         renewal: Renewal::Manual,
         description: description.to_owned(),
         short_description: None,
-        command: format!("wardroom operator renew {}", operator.name),
+        command: renew_command(operator),
         about: About::Operators,
         operator_id: Some(operator.id.clone()),
     })

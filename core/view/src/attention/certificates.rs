@@ -5,7 +5,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::v1::{Cluster, Node, Operator, Role};
 
 use super::{About, Check, Findings, Severity};
-use crate::due::WARNING_PERIOD_MS;
+use crate::due::{self, WARNING_PERIOD_MS};
 use crate::keys::{self, ManagerKeyInfo};
 use crate::time::DAY_MS;
 use crate::{format, key_changes, members, time};
@@ -70,7 +70,7 @@ fn report_expiring_node_certificates(view: &ClusterView, now_ms: i64, findings: 
 /// Reports an operator's certificate or a runner's token that expires soon.
 fn report_expiring_operator(operator: &Operator, now_ms: i64, findings: &mut Findings) {
     let name = &operator.name;
-    let command = format!("wardroom operator renew {name}");
+    let command = due::renew_command(operator);
 
     if certificate_needs_renewal(now_ms, operator) {
         let expiry = describe_expiry(now_ms, operator.certificate_not_after_ms);
@@ -314,6 +314,14 @@ mod tests {
             crate::attention::visible_findings(&view, day * DAY_MS).iter().any(|entry| entry.name == "certificate/ben")
         };
         assert!(!is_reported(6) && is_reported(7));
+    }
+
+    #[test]
+    fn a_short_lived_certificate_is_to_be_renewed_for_longer() {
+        let ben =
+            |days| Operator { name: "ben".into(), certificate_not_after_ms: days * DAY_MS, ..Operator::default() };
+        assert_eq!(due::renew_command(&ben(2)), "wardroom operator renew ben --expiry 90d");
+        assert_eq!(due::renew_command(&ben(20)), "wardroom operator renew ben");
     }
 
     #[test]
