@@ -52,7 +52,7 @@ pub(crate) fn a_machine_without_its_container_goes_first(m1: &Machine, w1: &Mach
     w1.ok("docker rm -f pair");
     let started = || m1.ok("docker inspect -f {{.State.StartedAt}} pair");
     let before = started();
-    let warning = "pair is down while its only task restarts";
+    let warning = "pair is down while its only available task restarts";
     m1.run("wardroom secret rotate pair --generate 16 --yes").refused(1, &[warning, "No such container"]);
     assert_eq!(started(), before);
     m1.ok("docker rm -f pair; wardroom service rm pair; wardroom secret rm pair");

@@ -31,6 +31,15 @@ impl Manager<'_> {
         self.unreachable_reason.is_none() && self.status.is_some()
     }
 
+    pub fn is_disk_full(&self) -> bool {
+        self.is_reachable() && self.status.is_some_and(|status| status.is_disk_full)
+    }
+
+    /// Whether the manager can be counted on for the majority that a change needs.
+    pub fn can_commit(&self) -> bool {
+        self.is_reachable() && !self.is_learner && !self.is_stalled && !self.is_disk_full()
+    }
+
     /// Whether we can reach this manager, but the cluster has lost its quorum.
     pub fn lacks_quorum(&self) -> bool {
         self.is_reachable() && !self.has_quorum
@@ -197,8 +206,7 @@ pub fn elections(view: &ClusterView) -> Vec<Election> {
 /// Whether so many managers have a full disk that the leader refuses most changes.
 pub fn lack_disk_space(view: &ClusterView) -> bool {
     let voters = Vec::from_iter(managers(view).into_iter().filter(|manager| !manager.is_learner));
-    let is_full = |voter: &&Manager<'_>| voter.is_reachable() && voter.status.is_some_and(|status| status.is_disk_full);
-    let full_count = voters.iter().filter(is_full).count();
+    let full_count = voters.iter().filter(|voter| voter.is_disk_full()).count();
     full_count > 0 && 2 * full_count >= voters.len()
 }
 
@@ -207,7 +215,7 @@ pub fn lack_disk_space(view: &ClusterView) -> bool {
 pub struct Quorum {
     pub voters: usize,
     pub reachable: usize,
-    /// The number of reachable voters that accept no log entries.
+    /// The number of reachable voters that accept no log entries, or have a full disk.
     pub stalled: usize,
     /// The number of voters whose state is not known yet, because the client has just connected.
     pub unknown: usize,
@@ -221,7 +229,7 @@ impl Quorum {
         Self {
             voters: voters.len(),
             reachable: voters.iter().filter(|voter| voter.is_reachable()).count(),
-            stalled: voters.iter().filter(|voter| voter.is_reachable() && voter.is_stalled).count(),
+            stalled: voters.iter().filter(|voter| voter.is_reachable() && !voter.can_commit()).count(),
             unknown: voters.iter().filter(|voter| voter.unreachable_reason.is_none() && voter.status.is_none()).count(),
             has_leader: view.leader().is_some(),
         }

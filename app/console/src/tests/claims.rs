@@ -125,6 +125,17 @@ fn a_plan_warns_of_full_disks() {
 }
 
 #[test]
+fn a_manager_with_a_full_disk_is_not_counted_on() {
+    let mut view = cluster();
+    let follower = view.managers.values_mut().find(|status| status.role == "follower").unwrap();
+    follower.is_disk_full = true;
+    let mut play = play("");
+    play.show(view);
+    play.keys("6").shows("disk full");
+    play.keys("2").shows("one more failure blocks all changes");
+}
+
+#[test]
 fn a_grant_on_silent_workers_is_unknown() {
     let mut play = with_silent_workers(NodeState::Down, |_| {});
     play.keys("5]").shows("? unknown");

@@ -170,7 +170,7 @@ fn a_rotation_that_has_left_out_an_unreachable_task_is_not_shown_as_done() {
     };
     put(&mut play, rotation(file.version + 1));
     play.keys("8").shows("? unconfirmed");
-    play.shows("3 of 3 tasks, 1 unreachable");
+    play.shows("3 of 3 tasks, 1 more unreachable");
     put(&mut play, rotation(file.version));
     play.shows("3 of 3 tasks");
     play.hides("unconfirmed");
@@ -233,7 +233,7 @@ fn a_file_that_was_only_sent_is_not_counted_as_in_memory() {
     assert!(after(&mut play, 5_000).contains("wrk-1 unreachable for"), "{}", play.screen());
     play.hides("receiving");
     assert_eq!(play.model.states.total_files.unknown, held);
-    play.keys("6").select("wrk-1").shows(&format!("it had {held} files, and was assigned 1 more"));
+    play.keys("6").select("wrk-1").shows(&format!("it had {held} files, and was assigned more"));
 }
 
 #[test]

@@ -96,7 +96,8 @@ impl ServiceSpec {
             (false, true) => "; use two replicas or `order: start-first`",
             (false, false) => "; run it on a second machine",
         };
-        Some(format!("{name}{OUTAGE}its only task restarts{advice}"))
+        let task = if self.global || self.replicas > 1 { "available task" } else { "task" };
+        Some(format!("{name}{OUTAGE}its only {task} restarts{advice}"))
     }
 
     /// Returns a warning if the service may replace values that a Docker Swarm already has.

@@ -66,7 +66,7 @@ fn report_replication(view: &ClusterView, manager: &Manager<'_>, display_name: &
             .add(Severity::Failure, Check::ManagerDown.finding_name(hostname), what, About::Managers)
             .why(if may_be_locked { format!("{reason}; unlock it on that machine") } else { reason.to_owned() })
             .command(command);
-    } else if manager.is_stalled && !manager.status.is_some_and(|status| status.is_disk_full) {
+    } else if manager.is_stalled && !manager.is_disk_full() {
         // A full disk stalls a manager too, but the manager lists that problem in its own status.
         let what = format!("{display_name} is not accepting log entries");
         findings

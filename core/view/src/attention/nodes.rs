@@ -64,7 +64,9 @@ fn describe_last_known_state(view: &ClusterView, node: &Node) -> String {
         parts.push(format!("{} cannot be revoked until {condition}", format::count(held.len(), "secret file")));
     }
     if !sent.is_empty() {
-        parts.push(format!("the delivery of {} is not confirmed", format::count(sent.len(), "secret file")));
+        // A rotation sends a second version of the same file.
+        let files: BTreeSet<_> = sent.iter().map(|file| (&file.task_id, &file.target)).collect();
+        parts.push(format!("the delivery of {} is not confirmed", format::count(files.len(), "secret file")));
     }
     if !node.message.is_empty() {
         parts.push(node.message.clone());

@@ -18,7 +18,8 @@ pub struct FileCounts {
     pub sent: usize,
     /// The number of files that an unreachable worker had when it last reported.
     pub unknown: usize,
-    /// The number of files that are assigned to an unreachable worker, which has never confirmed them.
+    /// The number of files that are assigned to an unreachable worker, which has never confirmed them. A file counts
+    /// once for each version.
     pub unanswered: usize,
 }
 

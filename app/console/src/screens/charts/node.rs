@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use ratatui::layout::{Rect, Size};
 use wardroom_api::v1::{FileRecord, Node, Role, Service, Task};
 use wardroom_spec::config_name::display_name;
-use wardroom_view::managers::{Quorum, is_learner};
+use wardroom_view::managers::{Quorum, managers};
 use wardroom_view::order::Natural;
 use wardroom_view::{Capabilities, evidence, format, members, secrets};
 
@@ -226,10 +226,7 @@ fn consequences_of_loss(model: &Model, node: &Node) -> Vec<Text> {
     } else {
         let verb = if files.unknown + files.unanswered > 0 { "had" } else { "has" };
         let file_count = format::count(files.held(), "file");
-        let assigned = match files.total() - files.held() {
-            0 => String::new(),
-            count => format!(", and was assigned {} more", format::number(count)),
-        };
+        let assigned = if files.total() > files.held() { ", and was assigned more" } else { "" };
         lines
             .push(warning(symbol::WARNING) + plain(format!(" it {verb} {file_count}{assigned}: rotate those secrets")));
     }
@@ -256,15 +253,9 @@ fn name_or_count(services: &[&Service]) -> String {
 
 /// Says whether the other managers would still have a quorum without this one.
 fn quorum_without(model: &Model, node: &Node) -> Text {
-    let view = &model.cluster;
-    let Quorum { voters, reachable, stalled, .. } = Quorum::of(view);
-    let is_reachable = view.managers.contains_key(&node.id) && !view.unreachable_managers.contains_key(&node.id);
-    // A stalled manager is reachable, but has stopped accepting log entries. A learner does not vote.
-    let is_stalled = view.leader().is_some_and(|leader| leader.stalled.contains(&node.id));
-    let is_working_voter = is_reachable && !is_stalled && !is_learner(view, node);
-
-    let working_voters = reachable - stalled;
-    let remaining_voters = if is_working_voter { working_voters.saturating_sub(1) } else { working_voters };
+    let voters = Quorum::of(&model.cluster).voters;
+    let managers = managers(&model.cluster);
+    let remaining_voters = managers.iter().filter(|other| other.node.id != node.id && other.can_commit()).count();
     if remaining_voters > voters / 2 {
         good(symbol::GOOD) + plain(format!(" {remaining_voters} of {voters} managers keep the quorum"))
     } else {

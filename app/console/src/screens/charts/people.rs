@@ -2,9 +2,8 @@
 
 use ratatui::layout::Rect;
 use wardroom_api::v1::AuditRecord;
-use wardroom_view::access;
 
-use crate::model::size::{WIDE, WIDEST};
+use crate::model::size::WIDEST;
 use crate::model::{ListId, Model};
 use crate::rows::lists::access::{people, teams};
 use crate::rows::selection;
@@ -30,9 +29,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     };
     let list_area = first_lines(area, list::height_within(model, ListId::People, area).min(max_list_height));
     let has_rows = model.list(ListId::People).is_some_and(|list| !list.keys.is_empty());
-    let shows_teams = model.size.width >= WIDE && !access::teams(&model.cluster).is_empty();
-    let by_team = if shows_teams { ", in all and by the team that owns them" } else { "" };
-    let note = if has_rows { dim(format!("the secrets that each can read{by_team}")) } else { Text::default() };
+    let note = if has_rows { dim("the secrets that each can read") } else { Text::default() };
     list::draw_under_tabs(canvas, list_area, model, ListId::People, note);
 
     let free_area = canvas.unused_area(area);

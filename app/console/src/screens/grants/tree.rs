@@ -285,7 +285,8 @@ fn stack_of<'a>(file_readers: &[Reader<'a>]) -> Option<&'a str> {
 fn stack_row(model: &Model, secret: &Secret, readers_by_file: &[&[Reader<'_>]]) -> Vec<Text> {
     let mut readers = readers_by_file.concat();
     readers.retain(|reader| reader.in_swarm.is_none());
-    let mut row = vec![strong(stack_of(readers_by_file[0]).unwrap_or_default())];
+    let count = dim(format!(" {}{}", symbol::TIMES, readers_by_file.len()));
+    let mut row = vec![strong(stack_of(readers_by_file[0]).unwrap_or_default()) + count];
     row.extend(reader_summary::cells(model, secret, &readers));
     row
 }

@@ -25,7 +25,7 @@ pub fn demo_tip(model: &Model) -> Option<&'static str> {
         ScreenId::Keys => "Try: press tab, then move down to see what each theft would expose",
         ScreenId::People => "Try: n adds a person or a runner. F4 resets the demo",
         ScreenId::Backups => "Try: n creates a backup, and v verifies it",
-        ScreenId::Secrets => "Try: press r to rotate the selected secret. ] shows more tabs",
+        ScreenId::Secrets => "Try: select a secret, and press r to rotate it. ] shows more tabs",
         ScreenId::Secret(_) => "Try: X shows who had this value, and h shows its history",
         ScreenId::Configs if model.secrets.has_configs() => "Try: e edits the text, and the plan shows the difference",
         ScreenId::Environments => "Try: ! shows only the variables that are missing somewhere",

@@ -66,6 +66,8 @@ pub static PEOPLE: Description = Description {
 /// How many of an operator's latest audit records the details show.
 const LATEST_RECORDS: usize = 5;
 
+const FEW_TEAMS: usize = 3;
+
 /// The width of the bar that shows the share of all secrets that somebody can read.
 const BAR_WIDTH: usize = 8;
 
@@ -307,7 +309,9 @@ pub fn table(model: &Model) -> Table<'_> {
     let mut columns = Vec::from(["NAME", "ROLE", "TEAM", "CAN READ"].map(Column::new));
     if !teams.is_empty() {
         let owners = teams.iter().map(|team| team.name.as_str()).chain(["no team"]);
-        columns.extend(owners.map(|name| Column::new(name).right_aligned().optional(2)));
+        // Many teams would push out the other columns, and then not fit either.
+        let rank = if teams.len() > FEW_TEAMS { 5 } else { 2 };
+        columns.extend(owners.map(|name| Column::new(name).right_aligned().optional(rank)));
     }
     columns.extend([
         Column::new("SIGNS IN WITH").optional(4),

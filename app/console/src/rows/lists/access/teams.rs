@@ -163,7 +163,7 @@ pub fn access_properties(model: &Model, scope: AccessScope<'_>) -> Properties<'s
     }
     let list_height = model.list(ListId::People).map_or_default(|list| list.keys.len());
     let height = usize::from(model.size.height);
-    let max_lines = height.saturating_sub(list_height + OTHER_LINES).max(height / 5).max(4);
+    let max_lines = height.saturating_sub(list_height + OTHER_LINES).max(height / 4).max(4);
     labelled("access", access_tree(model, scope, max_lines))
 }
 

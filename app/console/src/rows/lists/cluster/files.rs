@@ -382,7 +382,8 @@ pub fn describe_counts(counts: FileCounts) -> String {
         }
     }
     if counts.unanswered > 0 {
-        parts.push(format!("{} only assigned", format::number(counts.unanswered)));
+        // No number, because the count has each version that was assigned to a file.
+        parts.push("some only assigned".to_owned());
     }
     parts.join(", ")
 }

@@ -150,9 +150,7 @@ fn raft_state(model: &Model, manager: &Manager<'_>) -> Text {
         return accent(symbol::LEADER) + plain(" leader");
     }
     let state = raft::state_text(model, manager);
-    let is_healthy =
-        manager.is_reachable() && !manager.lacks_quorum() && !manager.is_learner && manager.lag < LAG_WARNING_ENTRIES;
-    if is_healthy {
+    if manager.can_commit() && !manager.lacks_quorum() && manager.lag < LAG_WARNING_ENTRIES {
         good(symbol::GOOD) + plain(format!(" {}", state.to_plain_string()))
     } else {
         warning(symbol::WAITING) + " ".into() + state

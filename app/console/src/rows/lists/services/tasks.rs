@@ -453,7 +453,7 @@ fn updated_tasks_cell(view: &ClusterView, rotation: &Rotation) -> Cell {
     let numbers = plain(format!("{delivered} of {}", format::count(tasks, "task")));
     let text = match rotations::unreached_tasks(view, rotation, None) {
         0 => bar + "  ".into() + numbers,
-        unreached => numbers + warning(format!(", {} unreachable", format::number(unreached))),
+        unreached => numbers + warning(format!(", {} more unreachable", format::number(unreached))),
     };
     text.by_number(delivered)
 }

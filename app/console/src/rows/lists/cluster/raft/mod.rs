@@ -60,11 +60,7 @@ pub fn manager_name(manager: &Manager<'_>) -> Text {
         accent(symbol::LEADER) + " ".into() + strong(hostname)
     } else if manager.unreachable_reason.is_some() {
         bad(symbol::BAD) + " ".into() + strong(hostname)
-    } else if manager.lag >= LAG_WARNING_ENTRIES
-        || manager.status.is_none()
-        || manager.is_learner
-        || manager.lacks_quorum()
-    {
+    } else if manager.lag >= LAG_WARNING_ENTRIES || !manager.can_commit() || manager.lacks_quorum() {
         warning(symbol::WAITING) + " ".into() + plain(hostname)
     } else {
         good(symbol::GOOD) + " ".into() + plain(hostname)
@@ -81,12 +77,16 @@ pub fn state_text(model: &Model, manager: &Manager<'_>) -> Text {
     let has_term = status.term != 0;
     if manager.lacks_quorum() {
         warning("no quorum")
+    } else if manager.is_disk_full() {
+        warning("disk full")
     } else if manager.is_leader() {
         if has_term { dim(format!("leader, term {}", status.term)) } else { dim("leads") }
     } else if manager.is_learner {
         accent("copying the log")
     } else if manager.lag >= LAG_WARNING_ENTRIES {
         warning(format!("{} behind", manager.lag))
+    } else if manager.is_stalled {
+        warning("stalled")
     } else if manager.lag > 0 && lacks_entries(model, manager) {
         // The reported lag may be out of date, so a small one is shown only if the logs confirm it.
         dim(format!("{} behind", manager.lag))
@@ -247,8 +247,11 @@ pub fn fault_tolerance(view: &ClusterView) -> Text {
         return bad(format!("{} {reachable} of {voters} managers reachable: nothing can be changed", symbol::BAD));
     }
     match quorum.tolerated_failures() {
+        _ if !has_working_majority && stalled > 0 => warning(format!("{} too few managers can write", symbol::WARNING)),
         0 if voters == 1 => dim("only one manager: if it fails, changes stop"),
-        0 if reachable < voters => warning(format!("{} one more failure blocks all changes", symbol::WARNING)),
+        0 if reachable - stalled < voters => {
+            warning(format!("{} one more failure blocks all changes", symbol::WARNING))
+        }
         0 => dim("cannot lose any manager"),
         1 => dim("can lose any one manager"),
         count => dim(format!("can lose any {count} managers")),
