@@ -1510,6 +1510,9 @@ pub struct Service {
     /// those that revocations have removed, with only their target, owner and mode
     #[prost(message, repeated, tag = "10")]
     pub revoked_grants: ::prost::alloc::vec::Vec<Grant>,
+    /// the one of those without which no new task starts; empty: none
+    #[prost(string, tag = "11")]
+    pub awaited_target: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Task {

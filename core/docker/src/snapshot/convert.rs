@@ -167,6 +167,7 @@ fn convert_service(
         spec: Some(convert_spec(&service.spec, versions_by_id)),
         previous_spec: service.previous_spec.as_ref().map(|spec| convert_spec(spec, versions_by_id)),
         revoked_grants: Vec::new(),
+        awaited_target: String::new(),
         created_at_ms: service.created_at.unix_ms,
         updated_at_ms: service.updated_at.unix_ms,
         version_index: service.version.index,

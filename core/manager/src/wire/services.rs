@@ -17,6 +17,7 @@ pub(crate) fn service_to_proto(state: &State, service: &Service) -> v1::Object {
         previous_spec: service.previous.as_ref().map(|previous| spec_to_proto(state, previous)),
         update_status: service.update_status.as_ref().map(run_spec::update_status_to_proto),
         revoked_grants: state.revoked_grants(&service.id).map(revoked_grant_to_proto).collect(),
+        awaited_target: state.awaited_revoked_target(service).unwrap_or_default().to_owned(),
     })
     .into()
 }

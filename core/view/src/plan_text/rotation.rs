@@ -142,7 +142,7 @@ impl<'a> AffectedService<'a> {
             name: &spec.name,
             spec,
             running_tasks,
-            desired_tasks: if spec.global { active_tasks.len() } else { spec.replicas as usize },
+            desired_tasks: service_status::desired_tasks(view, service, tasks),
             stranded_tasks: active_tasks.iter().filter(|task| is_stranded(task)).count(),
             effect: effect_on_tasks(view, spec, &active_tasks, running_tasks, &grants),
             grants,

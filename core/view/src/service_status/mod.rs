@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::host_files::longest_watch_ms;
 use wardroom_api::v1::{Executor, Service, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus};
-use wardroom_api::{ClusterView, PARKED_CONSTRAINT, ProgramHealth};
+use wardroom_api::{ClusterView, MissingFile, PARKED_CONSTRAINT, ProgramHealth};
 
 pub(crate) use self::slot::is_update_paused;
 use self::slot::{Advice, PLACEMENT_TIMEOUT_MS, STEP_TIMEOUT_MS, ServiceContext, SlotState, deadline, has_failed};
@@ -110,6 +110,16 @@ pub fn tasks_by_service(view: &ClusterView) -> BTreeMap<&str, Vec<&Task>> {
         by_service.entry(&task.service_id).or_default().push(task);
     }
     by_service
+}
+
+/// How many tasks a service should have. For a global one, that is one on each node that should run it or still does.
+pub fn desired_tasks(view: &ClusterView, service: &Service, tasks: &[&Task]) -> usize {
+    let Some(spec) = &service.spec else { return 0 };
+    if !spec.global {
+        return spec.replicas as usize;
+    }
+    let with_task = tasks.iter().filter(|task| format::is_active(task)).map(|task| &task.node_id);
+    BTreeSet::from_iter(slot::eligible_nodes(view, spec).map(|node| &node.id).chain(with_task)).len()
 }
 
 /// The status of a service, including the outcome of its last update.
@@ -368,6 +378,15 @@ fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
         return ServiceStatus::Failed(failure);
     }
 
+    // A global service gets no task meanwhile, which could say what it waits for.
+    if slots.has_empty_slot
+        && context.spec.global
+        && let Some(missing) = missing_file(context)
+    {
+        let reason = with_task_count(context, running, total, &missing.to_string());
+        return ServiceStatus::Failed(context.failure(reason, Advice::ListTasks));
+    }
+
     if let Some(mut wait) = slots.waits.into_iter().min_by_key(|wait| (wait.phase, wait.until_ms)) {
         if wait.phase != Phase::Running {
             wait.what = with_task_count(context, running, total, &wait.what);
@@ -390,6 +409,18 @@ fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
     }
     let are_all_done = running == 0 && slots.done > 0;
     wait_for_cleanup(context, if are_all_done { ServiceStatus::Done } else { settled_status(context) })
+}
+
+/// The file for whose lack the leader starts no new task.
+fn missing_file<'a>(context: &ServiceContext<'a>) -> Option<MissingFile<'a>> {
+    if !context.service.awaited_target.is_empty() {
+        return Some(MissingFile::Revoked { target: &context.service.awaited_target });
+    }
+    // A sync runs without a value, since it has to remove the revoked one from the Swarm.
+    let needs_values = context.spec.executor() != Executor::Swarm;
+    let unpinned = context.spec.grants.iter().filter(|grant| needs_values && grant.pinned == 0);
+    let mut secrets = unpinned.filter_map(|grant| context.view.secrets.get(&grant.secret_id));
+    secrets.find(|secret| secret.current == 0).map(|secret| MissingFile::NoVersion { secret: &secret.name })
 }
 
 /// A files service is only called running if its workers see its programs run.

@@ -486,7 +486,7 @@ impl ServiceContext<'_> {
 }
 
 /// The nodes that can take a new task of the service: they run tasks, are ready and active, and meet its constraints.
-fn eligible_nodes<'a>(view: &'a ClusterView, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a v1::Node> {
+pub(super) fn eligible_nodes<'a>(view: &'a ClusterView, spec: &'a ServiceSpec) -> impl Iterator<Item = &'a v1::Node> {
     view.nodes.values().filter(|node| {
         // A runner is a temporary node for one program, and runs only that program's one-off service.
         let can_run_service = node.runs_tasks && (!node.runner || spec.one_off);

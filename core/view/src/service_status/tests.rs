@@ -434,3 +434,12 @@ fn failures_no_longer_count_once_their_slot_has_another_value() {
     assert_eq!(failures_with(Some("good")), None);
     assert_eq!(failures_with(None), None);
 }
+
+#[test]
+fn a_global_service_says_which_file_its_missing_task_waits_for() {
+    let Cluster { view, mut service } = Cluster::new(|spec| spec.global = true);
+    service.awaited_target = "key".into();
+    let reason = of_service(&view, &service, CHANGED).failure().map(|failure| failure.reason.clone());
+    assert!(reason.unwrap().starts_with("0 of 1 task running; its file key was revoked"));
+    assert_eq!(desired_tasks(&view, &service, &[]), 1);
+}

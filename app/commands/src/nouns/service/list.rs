@@ -136,14 +136,10 @@ async fn read_statuses(session: &Session) -> Result<StatusByService, Report> {
 fn replica_status(view: &ClusterView, service: &v1::Service, tasks: &[&v1::Task]) -> ReplicaStatus {
     // The outcome of the service's last update counts, however old it is.
     let status = service_status::evaluate(view, service, tasks, None, time::now_ms());
-    // The task of a removed node is never told to stop.
-    let is_desired = |task: &&&v1::Task| task.desired() == TaskState::Running && task.state() != TaskState::Orphaned;
-    let desired_tasks = tasks.iter().filter(is_desired);
-    let running_tasks =
-        desired_tasks.clone().filter(|task| wardroom_view::members::is_task_running(view, task)).count();
+    let desired = tasks.iter().filter(|task| task.desired() == TaskState::Running);
     ReplicaStatus {
-        running_tasks,
-        desired_tasks: desired_tasks.count(),
+        running_tasks: desired.filter(|task| wardroom_view::members::is_task_running(view, task)).count(),
+        desired_tasks: service_status::desired_tasks(view, service, tasks),
         state: if status.is_unknown(view, service) { "unknown" } else { status.label() },
         is_done: matches!(status, ServiceStatus::Done),
         reason: status.failure().map(|failure| failure.reason.clone()),

@@ -315,14 +315,8 @@ struct Replicas {
 
 impl Replicas {
     fn count(model: &Model, service: &Service, tasks: &[&Task]) -> Self {
-        let active_tasks = tasks.iter().filter(|task| format::is_active(task));
-        let desired = match &service.spec {
-            Some(spec) if !spec.global => spec.replicas as usize,
-            // A global service has no number of replicas. It has one task on each eligible node.
-            _ => active_tasks.clone().count(),
-        };
-        let running = active_tasks.filter(|task| tasks::is_known_to_run(model, task)).count();
-        Self { running, desired }
+        let running = tasks.iter().filter(|task| format::is_active(task) && tasks::is_known_to_run(model, task));
+        Self { running: running.count(), desired: service_status::desired_tasks(&model.cluster, service, tasks) }
     }
 
     /// Returns a text such as `2 of 3`. In a long list it is padded, so that the task symbols after it line up.
