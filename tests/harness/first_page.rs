@@ -46,7 +46,7 @@ fn revoke(console: &mut Terminal) {
     page_says("Type `session_key`, and press `enter`");
     console.type_name("session_key");
     confirm(console, "\r");
-    shows(console, &["● Destroyed on the managers", "● Erased on the workers"]);
+    shows(console, &["● Erased on the managers", "● Erased on the workers"]);
 }
 
 fn restart_readers(console: &mut Terminal) {

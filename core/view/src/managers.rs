@@ -1,6 +1,7 @@
 //! Determines which manager is the leader, which are unreachable or lag behind, and whether they have a quorum.
 
-use wardroom_api::v1::{Election, ManagerStatus, Node, Role, Secret, StatusResponse};
+use wardroom_api::audit::Event;
+use wardroom_api::v1::{Election, ManagerStatus, Node, Role, Secret, StatusResponse, Version};
 use wardroom_api::{ClusterView, RaftRole};
 
 use crate::Capabilities;
@@ -89,14 +90,23 @@ pub fn with_managers(mut view: ClusterView, status: &StatusResponse) -> ClusterV
     view
 }
 
-/// The hostnames of the unreachable managers that are not known to have the latest change of the secret.
+/// The hostnames of the unreachable managers that may have missed the deletion of one of the secret's values.
 pub fn unreachable_without(view: &ClusterView, secret: &Secret) -> Vec<String> {
-    unreachable_without_entry(view, secret.version_index)
+    unreachable_with_values(view, secret, secret.versions.iter().filter(|version| !version.has_value()))
 }
 
-fn unreachable_without_entry(view: &ClusterView, index: u64) -> Vec<String> {
-    // A removed secret has no index, and a Docker Swarm does not report its managers' logs.
-    if index == 0 || !Capabilities::of(view).destroys_revoked_values {
+fn unreachable_with_values<'a>(
+    view: &ClusterView,
+    secret: &Secret,
+    versions: impl Iterator<Item = &'a Version>,
+) -> Vec<String> {
+    // A Docker Swarm does not report its managers' logs.
+    if view.unreachable_managers.is_empty() || !Capabilities::of(view).destroys_revoked_values {
+        return Vec::new();
+    }
+    let index = versions.map(|version| deletion_index(view, secret, version)).max().unwrap_or(secret.version_index);
+    // A removed secret has no index.
+    if index == 0 {
         return Vec::new();
     }
     let followers = view.leader().map_or_default(|leader| leader.followers.as_slice());
@@ -110,13 +120,25 @@ fn unreachable_without_entry(view: &ClusterView, index: u64) -> Vec<String> {
 /// Says which managers may have missed the destruction of a secret's version, as `may still be on manager-3`.
 pub fn may_remain_on(view: &ClusterView, secret_id: &str, version: u32) -> Option<String> {
     let secret = view.secrets.get(secret_id)?;
-    // A version records only when it was destroyed. Clocks can jump, so go back only as far as all records are later.
-    let destroyed_at_ms = secret.version(version).map_or(i64::MAX, |version| version.state_since_ms);
-    let later_record =
-        view.audit.values().rev().take_while(|record| record.at_ms > destroyed_at_ms && record.index > 0).last();
-    let index = later_record.map_or(u64::MAX, |record| record.index).min(secret.version_index);
-    let behind = unreachable_without_entry(view, index);
+    let behind = unreachable_with_values(view, secret, secret.version(version).into_iter());
     (!behind.is_empty()).then(|| format!("may still be on {}", behind.join(", ")))
+}
+
+/// The earliest Raft index at which the version's value is known to be deleted.
+fn deletion_index(view: &ClusterView, secret: &Secret, version: &Version) -> u64 {
+    let records = view.audit.values().rev().take_while(|record| record.index > 0);
+    // Clocks can jump, so go back only as far as all records are later.
+    let later_record = records.clone().take_while(|record| record.at_ms > version.state_since_ms).last();
+    // A revocation deletes the value at once, unless a retire hook needs it. The state changes with the last erasure.
+    let mut records = records.take_while(|record| record.at_ms > version.created_at_ms);
+    let revocation = records.find(|record| match record.event() {
+        Some(Event::Revoked { versions, .. }) if record.outcome == "ok" => {
+            versions.includes(&secret.name, version.number)
+        }
+        _ => false,
+    });
+    let revocation = revocation.filter(|_| secret.credentials.is_empty() && secret.retire_hook.is_none());
+    later_record.into_iter().chain(revocation).map(|record| record.index).fold(secret.version_index, u64::min)
 }
 
 /// How many Raft log entries a manager is behind the leader, or 0 if that is unknown. We use the leader's record of the

@@ -1,6 +1,7 @@
 //! Tests that the console claims no more than the cluster knows.
 
 use wardroom_api::NodeMessage;
+use wardroom_api::audit::{Event, Versions};
 use wardroom_api::v1::{self, NodeState};
 
 use super::fixture::cluster;
@@ -154,4 +155,10 @@ fn a_stopped_manager_has_missed_only_later_destructions() {
     view.unreachable_managers.insert("id-mgr-1".into(), "no heartbeat".into());
     let may_remain = |number| wardroom_view::managers::may_remain_on(&view, "s-db_password", number).is_some();
     assert_eq!(numbers.map(may_remain), [false, true]);
+
+    // A version is marked as destroyed with its last erasure, but has lost its value with the revocation.
+    view.secrets.get_mut("s-db_password").unwrap().versions[1].created_at_ms = 15;
+    let revocation = Event::Revoked { versions: Versions::all("db_password"), note: "" }.into();
+    view.audit.insert(1, v1::AuditRecord { index: last_index, at_ms: 20, ..revocation });
+    assert_eq!(wardroom_view::managers::may_remain_on(&view, "s-db_password", numbers[1]), None);
 }

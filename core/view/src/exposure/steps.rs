@@ -59,7 +59,7 @@ impl Goal {
         let (instruction, result) = match self {
             Self::Replaced => ("Replace the value", "No longer current"),
             Self::Delivered => ("Deliver another value", "No task is given it"),
-            Self::Destroyed => ("Destroy it on the managers", "Destroyed on the managers"),
+            Self::Destroyed => ("Erase it on the managers", "Erased on the managers"),
             Self::RemovedFromDocker => ("Remove it from Docker", "Removed from Docker"),
             Self::Erased => ("Erase it on the workers", "Erased on the workers"),
             Self::RemovedFromContainers => ("Remove it from the containers", "Removed from the containers"),

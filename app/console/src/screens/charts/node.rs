@@ -68,7 +68,9 @@ fn draw_preview(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node)
     let title = if members::is_node_unreachable(&model.cluster, node) { "If it stays away" } else { "If it is lost" };
     let inner = canvas.section(right, title, Text::default());
     canvas.lines(inner, consequences_of_loss(model, node).iter().flat_map(|text| wrapped(text, wrap_width(inner))));
-    draw_latest_records(canvas, free_space(canvas, right), model, node);
+    if node.runs_tasks {
+        draw_latest_records(canvas, free_space(canvas, right), model, node);
+    }
 }
 
 /// Draws the box of a node. For a node that runs tasks, the last line has its address, version and labels. Returns the
@@ -263,8 +265,7 @@ fn quorum_without(model: &Model, node: &Node) -> Text {
     }
 }
 
-/// Draws the newest audit records by or about a worker. For a manager, which stores every change in its log, draws the
-/// newest changes of the whole cluster.
+/// Draws the newest audit records by or about a worker.
 fn draw_latest_records(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
     // A receipt is a worker's report about one file. A rotation causes three for each file, which would crowd out all
     // other records, so only the newest receipt of each file is listed.
