@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use wardroom_api::Backoff;
+use wardroom_state::model::node::NodeState;
 use wardroom_state::model::service::{RestartCondition, RestartPolicy};
 use wardroom_state::model::task::{Task, TaskState};
 
@@ -12,6 +13,8 @@ use crate::wire::runs_once;
 
 /// The restart delay doubles up to this limit. A task that has run for this long resets the delay.
 const BACKOFF_MAX_MS: u64 = 60_000;
+/// A second for a worker to exit after its tasks, and two until the leader marks it as disconnected.
+const WORKER_EXIT_MS: i64 = 3_000;
 /// The highest value of a restart policy's `max_attempts` that is enforced. A higher value counts as unlimited.
 ///
 /// Attempts are counted from the records of ended tasks, so this limits how many records have to be kept for each
@@ -43,6 +46,10 @@ impl RolloutQueue<'_> {
             return Restart::Never;
         }
 
+        if let Some(due_ms) = self.worker_gone_at_ms(last_task).filter(|due_ms| *due_ms > self.now_ms) {
+            return Restart::At(due_ms);
+        }
+
         // The restart policy is meant for programs that exit on their own. So start a new task at once if the service's
         // spec has changed, if the task failed with a secret version that has since been rolled back, or if the task
         // was stopped.
@@ -66,6 +73,17 @@ impl RolloutQueue<'_> {
 
         let due_ms = last_task.status.since_ms.saturating_add_unsigned(restart_delay_ms(policy, &ended_tasks));
         if due_ms <= self.now_ms { Restart::Now } else { Restart::At(due_ms) }
+    }
+
+    /// If the task has ended because its worker is shutting down, returns when that worker will no longer be listed as
+    /// ready. Until then, it would get the replacement, and keep it until it is marked as down.
+    fn worker_gone_at_ms(&self, task: &Task) -> Option<i64> {
+        let node = self.state.nodes().get(task.node.as_ref()?)?;
+        // A worker that is back reports its lost tasks with an error.
+        let is_leaving =
+            task.status.state == TaskState::Shutdown && !task.desired.is_final() && task.status.error.is_empty();
+        let is_unnoticed = node.state == NodeState::Ready && node.state_since_ms < task.status.since_ms;
+        (is_leaving && is_unnoticed).then(|| task.status.since_ms.saturating_add(WORKER_EXIT_MS))
     }
 }
 

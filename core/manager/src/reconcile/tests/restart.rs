@@ -2,6 +2,7 @@
 
 use wardroom_state::command::{Command, TaskChange};
 use wardroom_state::model::ids::ServiceId;
+use wardroom_state::model::node::NodeState;
 use wardroom_state::model::service::{Mode, OnChange, RestartCondition, RestartPolicy, ServiceSpec};
 use wardroom_state::model::task::TaskState;
 
@@ -40,6 +41,19 @@ fn the_restart_condition_decides_which_tasks_are_restarted() {
             assert_eq!(cluster.live().len(), usize::from(follows), "{condition:?} after {state:?}");
         }
     }
+}
+
+#[test]
+fn a_worker_that_shuts_down_does_not_get_the_replacement_of_its_task() {
+    let mut cluster = TestCluster::with_workers(2);
+    cluster.service("web", Mode::Replicated(1), Vec::new());
+    cluster.settle_in_time();
+    cluster.wait_ms(60_000);
+    assert_eq!(cluster.placed(), ["web.1@w1"]);
+    end(&mut cluster, TaskState::Shutdown);
+    cluster.node_state("w1", NodeState::Unknown);
+    cluster.settle();
+    assert_eq!(cluster.placed(), ["web.1@w2"]);
 }
 
 #[test]
