@@ -501,7 +501,7 @@ fn access_never_replaces_a_grant_that_the_page_has_not_shown() {
 #[test]
 fn enter_skips_optional_fields_and_the_new_secret_is_selected() {
     let mut play = on(ScreenId::Secrets);
-    play.act("new").keys("zebra<tab><right><enter>hunter2<enter><enter>").confirm();
+    play.keys("/db_<enter>").act("new").keys("zebra<tab><right><enter>hunter2<enter><enter>").confirm();
     assert_eq!(play.confirmed(), ["secret create zebra -"]);
     let mut view = super::fixture::cluster();
     let zebra = testing::secret("s-zebra", "zebra");

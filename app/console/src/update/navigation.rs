@@ -215,8 +215,12 @@ pub fn select_created(model: &mut Model) {
         remember_subject(model, &key);
     }
     model.created = None;
-    for list in lists {
-        model.list_mut(*list).selected = Some(key.clone());
+    // If a filter hid the new row, the next key would act on another one.
+    model.problems_only = false;
+    for id in lists {
+        let list = model.list_mut(*id);
+        list.filter = Filter::default();
+        list.selected = Some(key.clone());
     }
     model.request_rebuild(Rebuild::Rows);
 }
