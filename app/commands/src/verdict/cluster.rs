@@ -57,11 +57,13 @@ pub(super) fn service(inputs: &VerdictInputs<'_>, id: &str, earlier_update: Opti
         }
         ServiceStatus::Failed(failure) => {
             let text = format!("service {name}: {}", failure.reason);
-            return if failure.is_timeout {
+            let verdict = if failure.is_timeout {
                 Verdict::stalled(Report::new(Exit::Timeout, text).hint(failure.advice))
             } else {
                 Verdict::failed(Report::failure(text).hint(failure.advice))
             };
+            // Nobody must conclude that a secret was not granted.
+            return Verdict { text: format!("saved, but {}", verdict.text), ..verdict };
         }
         // These reasons continue the sentence, as in `service update paused` or `service rolled back`.
         ServiceStatus::Paused(failure) | ServiceStatus::RolledBack(failure) => {

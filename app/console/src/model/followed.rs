@@ -201,7 +201,8 @@ fn summarize(changes: &[FollowedChange]) -> (Option<Level>, String) {
 
     let failures = changes_with_level(changes, Some(Level::Bad));
     if let Some(first) = failures.first() {
-        return (Some(Level::Bad), format!("{} of {total} failed: {}", format::number(failures.len()), first.text()));
+        let count = format::number(failures.len());
+        return (Some(Level::Bad), format!("{count} of {total} need attention: {}", first.text()));
     }
 
     let under_way = changes_with_level(changes, None);

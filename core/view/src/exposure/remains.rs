@@ -38,7 +38,7 @@ pub fn after_revocation(
         };
         let has_other_value = secret.current != 0 && !version.includes(secret.current);
         // A new task would wait for a value while its service keeps the grant.
-        let can_restart = version == VersionScope::All && files.iter().all(|file| can_restart_readers(view, file));
+        let can_restart = version == VersionScope::All && files.iter().all(|file| ends_with_task(view, file));
         let action = if can_restart { "restart" } else { action_for_host_programs(has_other_value) };
         remainders.push(Remainder {
             what: format!("{} {verb} read it", format::count(task_ids.len(), "running program")),
@@ -108,11 +108,15 @@ pub(super) fn is_unreachable(view: &ClusterView, file: &FileRecord) -> bool {
 
 /// Whether `service update --force` ends the programs that have read the file.
 pub fn can_restart_readers(view: &ClusterView, file: &FileRecord) -> bool {
+    ends_with_task(view, file) && !is_unreachable(view, file)
+}
+
+/// Whether the programs that have read the file end with its task.
+fn ends_with_task(view: &ClusterView, file: &FileRecord) -> bool {
     let service = view.tasks.get(&file.task_id).and_then(|task| view.services.get(&task.service_id));
     let spec = service.and_then(|service| service.spec.as_ref());
     spec.is_some_and(|spec| spec.executor() != Executor::Files)
         && file.memory.as_ref().is_none_or(|copy| copy.ends_with_task)
-        && !is_unreachable(view, file)
 }
 
 /// Names the programs that may have the file's value, such as `web.1 on ember` or `app.service on ember`.

@@ -61,7 +61,7 @@ impl CellState {
             return Self::Pending;
         }
         match Reads::of(view, tasks, &secret.id) {
-            Reads::First(_) => Self::Read,
+            Reads::First { .. } => Self::Read,
             Reads::None => Self::Unread,
             Reads::Unknown => Self::Granted,
         }

@@ -82,7 +82,7 @@ fn describe_grant(model: &Model, service: &Service, secret: &Secret) -> Vec<Text
         }
     };
     let reads = match Reads::of(view, &tasks, &secret.id) {
-        Reads::First(at_ms) => dim("first read ") + plain(time::clock_or_day(model.now_ms, at_ms)),
+        Reads::First { at_ms, .. } => dim("first read ") + plain(time::clock_or_day(model.now_ms, at_ms)),
         Reads::None => warning("no running task has read it"),
         Reads::Unknown => dim("no known reads"),
     };
@@ -142,7 +142,7 @@ fn edit_effect(model: &Model, tasks: &[&Task], secret: &Secret, edit: &GrantEdit
     let task_count = format::count(tasks.len(), "task");
     match (edit, Reads::of(&model.cluster, tasks, &secret.id)) {
         (GrantEdit::Add(_), _) => dim(format!("a new file in {task_count}")),
-        (GrantEdit::Remove, Reads::First(at_ms)) => {
+        (GrantEdit::Remove, Reads::First { at_ms, .. }) => {
             warning(format!("a task first read it {}", time::relative(model.now_ms, at_ms.min(model.now_ms))))
         }
         (GrantEdit::Remove, _) => dim(format!("the file is erased in {task_count}")),

@@ -164,7 +164,7 @@ impl<'a> Timeline<'a> {
     /// Returns the x coordinate from which an unreachable manager's time line is drawn dashed.
     ///
     /// If the manager was the leader, it failed when its term ended. For any other manager, the time of the failure is
-    /// unknown, so only the last few columns are dashed.
+    /// unknown, so only the last column is dashed.
     fn unreachable_from_x(&self, manager: &Manager<'_>) -> u16 {
         if let Some(status) = manager.status
             && status.raft_role() == Some(RaftRole::Leader)
@@ -172,7 +172,7 @@ impl<'a> Timeline<'a> {
         {
             return self.x_at(term.until_ms.unwrap_or(self.now_ms));
         }
-        self.end_x() - MIN_TERM_WIDTH
+        self.end_x() - 1
     }
 
     /// Draws a manager's time line, with a bar for each term in which it was the leader.

@@ -3,7 +3,7 @@
 use wardroom_api::v1::{Confidential, Reading, UpdateState};
 use wardroom_commands::output::{Stage, Transcript};
 use wardroom_commands::secret_value::{self, Addition};
-use wardroom_view::{members, rotations};
+use wardroom_view::{format, members, rotations};
 use zeroize::Zeroizing;
 
 use super::{known_values, paths, show_warning};
@@ -16,6 +16,7 @@ use crate::operations::{
     CombinedPlan, ConsoleChange, Job, Operation, OperationError, Origin, Page, Subject, in_form_words,
 };
 use crate::rows::selection;
+use crate::update::SUBJECTS_FOLLOWED_MAX;
 
 /// Turns the page's current input into an operation that can run. Fails if the input is invalid, or if one of the
 /// page's objects has changed since it was opened.
@@ -168,9 +169,13 @@ pub fn reload_if_subject_changed(model: &mut Model) -> bool {
 }
 
 /// What the open plan depends on besides its objects.
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
 pub struct PlanBasis {
     reachable_nodes: usize,
+    /// The active tasks of the services whose files the plan changes.
+    tasks: usize,
+    /// Those of them that are on an unreachable node.
+    cut_off_tasks: usize,
     /// For a rotation: unfinished updates and rotations, and files that nobody has read.
     awaited_changes: usize,
 }
@@ -183,18 +188,28 @@ impl PlanBasis {
         let reachable_nodes =
             view.nodes.values().filter(|node| !node.runner && !members::is_node_unreachable(view, node)).count();
         let rotated = plan.plan.rotated.as_ref().map_or_default(|rotated| rotated.secret_ids.as_slice());
-        let [secret_id] = rotated else { return Self { reachable_nodes, awaited_changes: 0 } };
+        let secret_ids = rotated.iter().chain(plan.plan.revoked.iter().map(|revoked| &revoked.secret_id));
+        let with_edits =
+            plan.plan.grants.iter().take(SUBJECTS_FOLLOWED_MAX).filter_map(|edit| view.service_named(&edit.service));
+        let mut basis = Self { reachable_nodes, ..Self::default() };
+        for service in secret_ids.take(SUBJECTS_FOLLOWED_MAX).flat_map(|id| view.services_granted(id)).chain(with_edits)
+        {
+            basis.tasks += view.tasks_of_service(&service.id).filter(|task| format::is_active(task)).count();
+            basis.cut_off_tasks += members::cut_off_tasks(view, &service.id).count();
+        }
+        let [secret_id] = rotated else { return basis };
         let updates = view.services_granted(secret_id).filter_map(|service| service.update_status.as_ref());
         let awaited_changes = updates
             .filter(|update| matches!(update.state(), UpdateState::Updating | UpdateState::RollbackStarted))
             .count()
             + usize::from(view.rotation_of_secret(secret_id).is_some_and(rotations::is_running))
             + view.file_records_of_secret(secret_id).filter(|file| file.reading() == Reading::Watched).count();
-        Self { reachable_nodes, awaited_changes }
+        Self { awaited_changes, ..basis }
     }
 
     pub fn outdates(self, earlier: Self) -> bool {
-        self.reachable_nodes != earlier.reachable_nodes || self.awaited_changes < earlier.awaited_changes
+        Self { awaited_changes: earlier.awaited_changes, ..self } != earlier
+            || self.awaited_changes < earlier.awaited_changes
     }
 }
 

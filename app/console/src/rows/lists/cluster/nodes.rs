@@ -130,7 +130,7 @@ fn node_status(model: &Model, node: &Node) -> Status {
 fn state_cell(model: &Model, node: &Node, manager: Option<&Manager<'_>>) -> Text {
     let status = node_status(model, node);
     if !node.has_left()
-        && let Some(since_ms) = uptime::unreachable_since_ms(model, node)
+        && let Some(since_ms) = uptime::unreachable_since_ms(node)
     {
         return status.text() + dim(format!(", {}", time::age(model.now_ms, since_ms)));
     }

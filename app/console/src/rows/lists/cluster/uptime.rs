@@ -99,7 +99,7 @@ fn draw_outages(track: &mut Track, model: &Model, node: &Node, recorded_period: 
     for outage in periods_in_state(false, changes, recorded_period) {
         track.fill(outage, symbol::BROKEN_RULE, Tone::Bad);
     }
-    if let Some(since_ms) = unreachable_since_ms(model, node) {
+    if let Some(since_ms) = unreachable_since_ms(node) {
         track.fill(since_ms..end_ms, symbol::BROKEN_RULE, Tone::Bad);
     } else if members::is_node_unreachable(&model.cluster, node) {
         // The start of this outage is unknown, so it fills only the last cell.
@@ -107,17 +107,10 @@ fn draw_outages(track: &mut Track, model: &Model, node: &Node, recorded_period: 
     }
 }
 
-/// Returns the time at which the node became unreachable, or `None` if it is reachable or the time is unknown. For a
-/// manager that is not marked as down yet, the time of its last status report is used.
-pub fn unreachable_since_ms(model: &Model, node: &Node) -> Option<i64> {
-    if members::is_down(node) || members::is_disconnected(node) {
-        return Some(node.state_since_ms);
-    }
-    if !model.cluster.unreachable_managers.contains_key(&node.id) {
-        return None;
-    }
-    let last_status_ms = model.cluster.managers.get(&node.id)?.at_ms;
-    (last_status_ms > 0).then_some(last_status_ms)
+/// Returns the time at which the node became unreachable, or `None` if it is reachable or the time is unknown. The
+/// cluster records it only for nodes that run tasks.
+pub fn unreachable_since_ms(node: &Node) -> Option<i64> {
+    (members::is_down(node) || members::is_disconnected(node)).then_some(node.state_since_ms)
 }
 
 /// Returns the time from which the console knows whether the node was up or down. Only nodes that run tasks send

@@ -27,7 +27,10 @@ pub const MAX_CELLS: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reads {
     /// A program has read it. Workers report only the first read of each version, and this is that of the newest.
-    First(i64),
+    First {
+        at_ms: i64,
+        version: u32,
+    },
     /// The workers are watching all of the files for reads, and no program has read one.
     None,
     Unknown,
@@ -40,7 +43,7 @@ impl Reads {
         let files: Vec<_> = all_files.filter(|file| file.secret_id == secret_id).collect();
         let read_files = files.iter().filter(|file| file.reading() == Reading::Read);
         if let Some(file) = read_files.max_by_key(|file| (file.version, Reverse(file.read_at_ms))) {
-            return Self::First(file.read_at_ms);
+            return Self::First { at_ms: file.read_at_ms, version: file.version };
         }
         let are_all_watched = !files.is_empty() && files.iter().all(|file| file.reading() == Reading::Watched);
         if are_all_watched { Self::None } else { Self::Unknown }
@@ -133,7 +136,10 @@ fn workers_text(model: &Model, tasks: &[&Task]) -> Text {
 
 fn first_read_text(model: &Model, secret: &Secret, tasks: &[&Task]) -> Text {
     match Reads::of(&model.cluster, tasks, &secret.id) {
-        Reads::First(at_ms) => plain(format!("{} ago", time::age(model.now_ms, at_ms))),
+        Reads::First { at_ms, version } => {
+            let earlier = if version == secret.current { String::new() } else { format!("v{version}, ") };
+            plain(format!("{earlier}{} ago", time::age(model.now_ms, at_ms)))
+        }
         Reads::None => warning("not read"),
         Reads::Unknown => dim("-"),
     }

@@ -363,9 +363,7 @@ impl<'a> VersionRow<'a> {
         }
 
         let retired = time::clock_or_day(self.model.now_ms, self.version.state_since_ms);
-        let period = if is_brief { format!("until {retired}") } else { format!("{created} to {retired}") };
-        let offers_rollback = self.phase == VersionPhase::Kept && !is_brief && !self.model.is_read_only();
-        if offers_rollback { dim(format!("{period}; b rolls back")) } else { dim(period) }
+        dim(if is_brief { format!("until {retired}") } else { format!("{created} to {retired}") })
     }
 }
 
