@@ -166,8 +166,12 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
     });
 
     let capabilities = Capabilities::of(view);
+    let unreached = rotations::unreached_tasks(view, rotation, None);
     if let Some(text) = delivery.unreachable_text() {
         verdict.note(NoteLevel::Warning, text);
+    } else if unreached > 0 && !erases_old && capabilities.confirms_erasures {
+        let tasks = wardroom_view::format::count(unreached, "unreachable task");
+        verdict.note(NoteLevel::Warning, format!("{tasks} may still run with an earlier version"));
     }
     let mut files = view.file_records_of_secret(secret_id).chain(view.insertions.owned_by(secret_id));
     if let Some(file) = files.find(|file| copies::reads::has_ignored_signal(view, file)) {

@@ -185,7 +185,7 @@ pub fn format_cluster_error(report: &Report, view: &ClusterView) -> String {
     if report.exit == Exit::NoQuorum { describe_missing_leader(view) } else { format_error_line(report) }
 }
 
-/// Says which managers to start to get the quorum back, and what to do if that is impossible.
+/// Says which managers the quorum needs, and what to do if that is impossible.
 pub fn quorum_recovery(view: &ClusterView) -> [String; 2] {
     let advice = "Nothing can be changed until then. If the managers are lost for good, force a new cluster from a \
                   remaining one, as `:manual recovery` describes.";
@@ -203,7 +203,7 @@ fn describe_missing_leader(view: &ClusterView) -> String {
     let reachable_count = managers.len() - unreachable.len();
     match quorum.saturating_sub(reachable_count) {
         0 => "the cluster has no leader: try again after the election".to_owned(),
-        1 => format!("no quorum: start {}", unreachable.join(" or ")),
-        missing => format!("no quorum: start {missing} of {}", unreachable.join(", ")),
+        1 => format!("no quorum: bring back {}", unreachable.join(" or ")),
+        missing => format!("no quorum: bring back {missing} of {}", unreachable.join(", ")),
     }
 }

@@ -518,7 +518,7 @@ fn without_a_quorum_a_form_and_the_fix_say_which_managers_to_start() {
         play.model.cluster.unreachable_managers.extend(["id-mgr-2", "id-mgr-3"].map(|id| (id.into(), "down".into())));
         play.recount();
         play.buffer();
-        play.burst(keys).shows("no quorum: start mgr-2 or mgr-3");
+        play.burst(keys).shows("no quorum: bring back mgr-2 or mgr-3");
     }
 }
 

@@ -162,3 +162,15 @@ fn a_stopped_manager_has_missed_only_later_destructions() {
     view.audit.insert(1, v1::AuditRecord { index: last_index, at_ms: 20, ..revocation });
     assert_eq!(wardroom_view::managers::may_remain_on(&view, "s-db_password", numbers[1]), None);
 }
+
+#[test]
+fn an_open_plan_follows_the_tasks() {
+    let mut play = play("4");
+    play.select("db_password").keys("aworker<space><enter>");
+    play.shows("1 task gets the file");
+    let mut view = cluster();
+    let task = v1::Task { id: "another".into(), slot: 2, ..view.tasks["t-worker.1"].clone() };
+    view.tasks.insert(task.id.clone(), task);
+    play.show(view);
+    play.shows("2 tasks get the file");
+}

@@ -97,3 +97,14 @@ fn after_a_revocation_the_fix_follows_the_order_of_the_open_steps() {
     play.keys("g").shows("select another step for f: ");
     play.keys("f").shows("wardroom secret rotate pay_webhook_sig");
 }
+
+#[test]
+fn a_revoked_secret_is_traced_in_all_its_versions() {
+    let mut view = rotated(VersionState::Revoked);
+    let secret = view.secrets.get_mut("s-pay_webhook_sig").unwrap();
+    (secret.current, secret.versions[1].state) = (0, VersionState::Destroyed.into());
+    let mut play = play("4");
+    play.show(view);
+    play.select("pay_webhook_sig").keys("X");
+    assert!(matches!(play.model.screen(), ScreenId::Leak { version: 0, .. }));
+}

@@ -3,7 +3,6 @@
 
 use wardroom_api::audit::Outcome;
 use wardroom_commands::advice::quoted;
-use wardroom_commands::nouns::secret::requests::exposed_version;
 use wardroom_view::attention::{Check, ClusterFinding};
 use wardroom_view::time::start_of_day;
 
@@ -18,7 +17,7 @@ use crate::model::{
 use crate::operations::catalog::edit_config::is_config;
 use crate::operations::{Call, Operation, OperationId};
 use crate::rows::lists::access::keys::layers::LayerKind;
-use crate::rows::lists::secrets::prefixes;
+use crate::rows::lists::secrets::{leak, prefixes};
 use crate::rows::{Destination, lists, selection};
 
 /// Executes an action on the current screen.
@@ -325,11 +324,8 @@ fn show_leak(model: &mut Model) {
         Some(secret) if !is_config(secret) => secret,
         _ => return model.show_message(Level::Info, "select the leaked secret, or type :leak to find it by its value"),
     };
-    match exposed_version(secret, selection::current(model).version.unwrap_or(CURRENT_VERSION)) {
-        Ok(version) => {
-            let screen = ScreenId::Leak { secret: secret.name.clone(), version: version.number, is_result: false };
-            navigation::show(model, screen);
-        }
+    match leak::screen_of(secret, selection::current(model).version.unwrap_or(CURRENT_VERSION)) {
+        Ok(screen) => navigation::show(model, screen),
         Err(report) => model.show_message(Level::Warn, report.message),
     }
 }

@@ -9,6 +9,7 @@ use wardroom_api::{ClusterView, WITHOUT_FILE, service_of};
 use super::{About, Check, Findings, Severity};
 use crate::copies::reads;
 use crate::exposure::remains::describe_readers;
+use crate::service_status::{Phase, ServiceStatus, Wait};
 use crate::{format, grants, members, rotations, secrets};
 
 /// After a rotation, we wait at least this long before reporting a program that has not read the new value, because
@@ -30,11 +31,20 @@ pub(super) fn add_findings(
     view: &ClusterView,
     service: &Service,
     tasks: &[&Task],
+    status: &ServiceStatus,
     now_ms: i64,
     findings: &mut Findings,
 ) {
     let Some(spec) = &service.spec else { return };
-    report_units_left_behind(view, service, tasks, findings);
+    let is_waiting = match status {
+        // An update is about to replace the tasks.
+        ServiceStatus::Waiting(Wait { phase: Phase::Updating | Phase::RollingBack, .. }) => return,
+        ServiceStatus::Waiting(_) => true,
+        _ => false,
+    };
+    if !is_waiting {
+        report_units_left_behind(view, service, tasks, findings);
+    }
     let monitor_ms = i64::try_from(spec.update_or_default().monitor_ms).unwrap_or(i64::MAX);
     let time_to_reread_ms = monitor_ms.max(MIN_TIME_TO_REREAD_MS);
 
@@ -49,7 +59,7 @@ pub(super) fn add_findings(
     }
 
     for ((secret_id, cause), tasks) in affected_tasks {
-        if rotations::is_secret_rotating(view, secret_id) {
+        if rotations::is_secret_rotating(view, secret_id) || (is_waiting && cause == Cause::Rotated) {
             continue;
         }
         let secret = secret_name(view, secret_id);

@@ -191,6 +191,11 @@ mod tests {
             spec.grants.clear();
         }
         assert!(earlier_value_findings(&view, ROTATED)[0].contains("although the grant was removed"));
+        for service in view.services.values_mut() {
+            service.updated_at_ms = ROTATED;
+            service.spec.as_mut().unwrap().replicas = 2;
+        }
+        assert_eq!(earlier_value_findings(&view, ROTATED).len(), 1, "also while another task is starting");
     }
 
     #[test]

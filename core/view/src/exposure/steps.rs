@@ -244,7 +244,7 @@ fn deliver_new_value_step(view: &ClusterView, secret: &Secret, leak: &Exposure) 
     }
 
     let detail = if total_files == 0 {
-        "no running task holds the secret".to_owned()
+        "no running task holds this value".to_owned()
     } else if replaced_files < total_files {
         format!("{replaced_files} of {} replaced", format::count(total_files, "file"))
     } else {

@@ -363,7 +363,9 @@ impl SlotSummary {
 /// along.
 fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
     let slots = SlotSummary::new(context.slot_states());
-    let (running, total) = (slots.running, slots.total);
+    // A replica counts as settled until its silent worker is marked as down.
+    let known_to_run = context.tasks.iter().filter(|task| members::is_task_running(context.view, task)).count();
+    let (running, total) = (slots.running.min(known_to_run), slots.total);
 
     if let Some(mut failure) = slots.failures.into_iter().next() {
         // The task of a files service goes on while its units are stopped.

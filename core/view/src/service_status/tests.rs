@@ -443,3 +443,12 @@ fn a_global_service_says_which_file_its_missing_task_waits_for() {
     assert!(reason.unwrap().starts_with("0 of 1 task running; its file key was revoked"));
     assert_eq!(desired_tasks(&view, &service, &[]), 1);
 }
+
+#[test]
+fn a_task_on_a_silent_worker_is_not_known_to_run() {
+    let Cluster { mut view, service } = Cluster::new(|_| {}).runs(1);
+    let node = view.nodes.get_mut("n").unwrap();
+    (node.state, node.message) = (NodeState::Unknown.into(), wardroom_api::NodeMessage::Disconnected.to_string());
+    let ServiceStatus::Waiting(wait) = of_service(&view, &service, CHANGED) else { panic!("it waits for a task") };
+    assert!(wait.what.starts_with("0 of 2 tasks known to run"), "{}", wait.what);
+}

@@ -151,7 +151,11 @@ pub fn draw_in_free_space(canvas: &mut Canvas<'_>, screen_area: Rect, model: &Mo
     if workers.len() > MAX_EMBEDDED_WORKERS {
         let total = format::count(workers.len(), "worker");
         workers.retain(|node| distribution.is_on(&node.id));
-        note = dim(format!("on {} of {total}", format::number(workers.len())));
+        let assigned = match workers.len().saturating_sub(distribution.worker_count()) {
+            0 => String::new(),
+            count => format!(", and assigned to {} more", format::number(count)),
+        };
+        note = dim(format!("on {} of {total}{assigned}", format::number(distribution.worker_count())));
     }
     if workers.is_empty() {
         return;

@@ -6,7 +6,7 @@ mod suggestions;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::Role;
 use wardroom_commands::nouns::grammar::COMMANDS;
-use wardroom_commands::nouns::secret::requests::{exposed_version, split_version};
+use wardroom_commands::nouns::secret::requests::split_version;
 use wardroom_spec::did_you_mean;
 use wardroom_view::sources;
 
@@ -19,6 +19,7 @@ use crate::model::{Filter, Level, ListId, Model, Rebuild, RevealKind, ScreenId, 
 use crate::operations::Operation;
 use crate::operations::catalog::typed;
 use crate::operations::{GrantCell, LookupError, OperationError, OperationId, lookup};
+use crate::rows::lists::secrets::leak;
 use crate::rows::{lists, selection, tabs};
 use suggestions::{most_similar_name, object_names, refresh_suggestions};
 use wardroom_commands::nouns::grammar;
@@ -235,11 +236,11 @@ fn leak_screen(view: &ClusterView, reference: &str) -> Result<ScreenId, Operatio
     let (name, version) = split_version(reference)?;
     let number = version.number().unwrap_or(CURRENT_VERSION);
     // The secret may have been removed. Open the screen anyway, because it can build its report from the audit log.
-    let Ok(secret) = lookup::secret(view, name) else {
-        return Ok(ScreenId::Leak { secret: name.to_owned(), version: number, is_result: false });
-    };
-    let version = if number == CURRENT_VERSION { exposed_version(secret, CURRENT_VERSION)?.number } else { number };
-    Ok(ScreenId::Leak { secret: secret.name.clone(), version, is_result: false })
+    match lookup::secret(view, name) {
+        Ok(secret) if number == CURRENT_VERSION => Ok(leak::screen_of(secret, number)?),
+        Ok(secret) => Ok(ScreenId::Leak { secret: secret.name.clone(), version: number, is_result: false }),
+        Err(_) => Ok(ScreenId::Leak { secret: name.to_owned(), version: number, is_result: false }),
+    }
 }
 
 /// Handles a wardroom command that the user has typed after `:`.

@@ -302,6 +302,7 @@ fn a_retry_is_rolled_back_although_the_task_has_only_just_started() {
         cluster.wait_ms(10);
         let task = cluster.live()[0].id.clone();
         cluster.report(&task, TaskState::Shutdown);
+        cluster.wait_ms(3_000);
         cluster.settle();
     }
 }

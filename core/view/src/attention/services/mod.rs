@@ -69,9 +69,7 @@ fn report_status(view: &ClusterView, service: &Service, tasks: &[&Task], now_ms:
         ServiceStatus::Done => {}
     }
 
-    if !matches!(status, ServiceStatus::Waiting(_)) {
-        earlier_values::add_findings(view, service, tasks, now_ms, findings);
-    }
+    earlier_values::add_findings(view, service, tasks, &status, now_ms, findings);
 }
 
 /// Adds a finding for the failure in `status`. Does nothing if the status contains no failure.

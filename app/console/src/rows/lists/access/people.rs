@@ -208,7 +208,10 @@ fn first_added_ms(model: &Model, operator: &Operator) -> i64 {
 /// Whether the operator's certificate or token should be renewed.
 pub fn expires_soon(model: &Model, operator: &Operator) -> bool {
     let (from_ms, until_ms) = members::operator_lifetime(operator);
-    until_ms > 0 && (is_soon(model, until_ms, Renewal::Manual) || is_expiring(model.now_ms, from_ms, until_ms))
+    // A runner's token is often meant to be short-lived.
+    let is_person = operator.role() != OperatorRole::Runner;
+    (is_person && until_ms > 0 && is_soon(model, until_ms, Renewal::Manual))
+        || is_expiring(model.now_ms, from_ms, until_ms)
 }
 
 /// Shows when the operator's certificate or token expires, as a warning if that is soon.

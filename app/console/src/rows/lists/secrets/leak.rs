@@ -6,7 +6,9 @@ use std::ops::Range;
 
 use wardroom_api::v1::{AuditRecord, Secret};
 use wardroom_commands::advice::quoted;
+use wardroom_commands::nouns::secret::requests::exposed_version;
 use wardroom_commands::output::columns::holder::{NOW, WHEN, WHERE, WHO};
+use wardroom_report::Report;
 use wardroom_view::access::history::Reader;
 use wardroom_view::evidence::Evidence;
 use wardroom_view::exposure::{Exposure, Goal, Holder, LeakedVersion, MAX_NAMED_MACHINES, Step, remains};
@@ -88,6 +90,14 @@ fn gather(model: &Model, screen_cache: &mut ScreenCache) {
     if let Some(step) = failed_services_step(model, exposure) {
         screen_cache.disruptions.push(step);
     }
+}
+
+/// The screen that traces a version, or for `number` 0 the current one. As in a shell, a revoked secret is traced in
+/// all its versions, since an earlier one may be left where the last one is not.
+pub fn screen_of(secret: &Secret, number: u32) -> Result<ScreenId, Report> {
+    let version = exposed_version(secret, number)?.number;
+    let version = if secret.current == 0 { number } else { version };
+    Ok(ScreenId::Leak { secret: secret.name.clone(), version, is_result: false })
 }
 
 /// Whether the console has loaded the secret with this name, or has loaded all secrets and so knows that there is none.
