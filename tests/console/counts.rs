@@ -87,7 +87,7 @@ impl Scene {
             format!("{} of {} workers", workers["ready"], workers["known"]),
             format!("every file in memory is verified {held} of {held} "),
             format!("audit log is intact {}", count(figure(&self.json("audit verify")["records"]), "record")),
-            format!(" {} not on a worker", figure(&status["secrets"]) - files.len() as u64),
+            format!("+{} not on a worker", figure(&status["secrets"]) - files.len() as u64),
         ];
         expected.extend(list(&status["attention"]).iter().map(|finding| text(finding).to_owned()));
         for group in GROUPS {

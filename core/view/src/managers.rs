@@ -130,15 +130,16 @@ fn deletion_index(view: &ClusterView, secret: &Secret, version: &Version) -> u64
     // Clocks can jump, so go back only as far as all records are later.
     let later_record = records.clone().take_while(|record| record.at_ms > version.state_since_ms).last();
     // A revocation deletes the value at once, unless a retire hook needs it. The state changes with the last erasure.
-    let mut records = records.take_while(|record| record.at_ms > version.created_at_ms);
-    let revocation = records.find(|record| match record.event() {
-        Some(Event::Revoked { versions, .. }) if record.outcome == "ok" => {
-            versions.includes(&secret.name, version.number)
-        }
-        _ => false,
+    let may_have_kept_value = !secret.credentials.is_empty() || secret.retire_hook.is_some();
+    let deletions = records.take_while(|record| record.at_ms > version.created_at_ms).filter(|record| {
+        let versions = match record.event() {
+            Some(Event::Revoked { versions, .. }) if !may_have_kept_value => versions,
+            Some(Event::Destroyed { versions, .. }) => versions,
+            _ => return false,
+        };
+        record.outcome == "ok" && versions.includes(&secret.name, version.number)
     });
-    let revocation = revocation.filter(|_| secret.credentials.is_empty() && secret.retire_hook.is_none());
-    later_record.into_iter().chain(revocation).map(|record| record.index).fold(secret.version_index, u64::min)
+    deletions.chain(later_record).map(|record| record.index).fold(secret.version_index, u64::min)
 }
 
 /// How many Raft log entries a manager is behind the leader, or 0 if that is unknown. We use the leader's record of the

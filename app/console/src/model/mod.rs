@@ -249,7 +249,7 @@ pub struct Model {
     pub has_had_input: bool,
     /// Whether the cluster had no service when its data first arrived.
     pub has_started_empty: Option<bool>,
-    /// The id of the secret that the user has changed last. The lists of secrets open on it.
+    /// The id of the secret that the user has changed last, or selected since. The lists of secrets open on it.
     pub last_subject: Option<String>,
     /// Whether the last key was ctrl-c, so that another ctrl-c quits.
     pub quit_armed: bool,

@@ -509,6 +509,8 @@ fn enter_skips_optional_fields_and_the_new_secret_is_selected() {
     play.show(view);
     play.succeed(Outcome::Created(Created { kind: CreatedKind::Secret, name: "zebra".into() }, String::new())).screen();
     assert_eq!(play.model.selected(crate::model::ListId::Secrets), Some("s-zebra"));
+    play.select("db_password").keys("14").screen();
+    assert_eq!(play.model.selected(crate::model::ListId::Secrets), Some("s-db_password"), "until the user moves on");
 }
 
 #[test]

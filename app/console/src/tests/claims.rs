@@ -161,16 +161,24 @@ fn a_stopped_manager_has_missed_only_later_destructions() {
     let revocation = Event::Revoked { versions: Versions::all("db_password"), note: "" }.into();
     view.audit.insert(1, v1::AuditRecord { index: last_index, at_ms: 20, ..revocation });
     assert_eq!(wardroom_view::managers::may_remain_on(&view, "s-db_password", numbers[1]), None);
+
+    let destruction = Event::Destroyed { versions: Versions::one("db_password", numbers[1]), note: "" }.into();
+    view.audit.insert(1, v1::AuditRecord { index: last_index, at_ms: 30, ..destruction });
+    assert_eq!(wardroom_view::managers::may_remain_on(&view, "s-db_password", numbers[1]), None);
 }
 
 #[test]
 fn an_open_plan_follows_the_tasks() {
     let mut play = play("4");
-    play.select("db_password").keys("aworker<space><enter>");
-    play.shows("1 task gets the file");
+    play.select("pay_webhook_sig").keys("r").hides("already failing");
     let mut view = cluster();
-    let task = v1::Task { id: "another".into(), slot: 2, ..view.tasks["t-worker.1"].clone() };
-    view.tasks.insert(task.id.clone(), task);
+    view.tasks.get_mut("t-worker.1").unwrap().set_state(v1::TaskState::Failed);
     play.show(view);
-    play.shows("2 tasks get the file");
+    play.shows("already failing");
+}
+
+#[test]
+fn a_file_that_was_only_sent_is_not_in_memory() {
+    let counts = wardroom_view::secret_index::FileCounts { verified: 8, sent: 4, ..Default::default() };
+    assert!(crate::rows::lists::secrets::secret::files_cell(counts).text.to_plain_string().ends_with(" 8"));
 }

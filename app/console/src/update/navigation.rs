@@ -4,8 +4,9 @@ use wardroom_commands::output::CreatedKind;
 
 use super::rebuild_rows;
 use crate::model::{AuditView, Filter, Level, ListId, Model, Rebuild, ScreenId, TABS, Tab, group_key, group_name};
+use crate::operations::catalog::edit_config::is_config;
 use crate::operations::{PageError, row_key};
-use crate::rows::lists;
+use crate::rows::{lists, selection};
 
 /// Closes any overlay and shows this screen. If the screen is not available for this kind of cluster (a Docker Swarm),
 /// shows a message instead.
@@ -26,6 +27,13 @@ pub fn show(model: &mut Model, screen: ScreenId) {
 /// Shows one of the main screens, which the keys 1 to 9 open. `index` is its position in `TABS`.
 pub fn show_main_screen(model: &mut Model, index: usize) {
     let screen = TABS[index].screen.clone();
+    // A secret that the user has selected since the last change is the new subject.
+    if model.last_subject.is_some()
+        && matches!(model.screen(), ScreenId::Cluster | ScreenId::Secrets)
+        && let Some(secret) = selection::secret(model).filter(|secret| !is_config(secret))
+    {
+        model.last_subject = Some(secret.id.clone());
+    }
     let has_secrets = matches!(screen, ScreenId::Cluster | ScreenId::Secrets) && *model.screen() != screen;
     match model.last_subject.clone().filter(|id| model.cluster.secrets.contains_key(id)) {
         // A lesson's keys expect the usual first row.

@@ -130,7 +130,7 @@ fn draw_list(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
         }
     }
     if unlisted_count > 0 {
-        let text = format!("{} not on a worker", format::number(unlisted_count));
+        let text = format!("+{} not on a worker", format::number(unlisted_count));
         canvas.lines(below(area, table_area.height), [dim(text)]);
     }
 }

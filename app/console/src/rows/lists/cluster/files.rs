@@ -383,7 +383,7 @@ pub fn describe_counts(counts: FileCounts) -> String {
     }
     if counts.unanswered > 0 {
         // No number, because the count has each version that was assigned to a file.
-        parts.push("some only assigned".to_owned());
+        parts.push("some deliveries unconfirmed".to_owned());
     }
     parts.join(", ")
 }

@@ -114,8 +114,8 @@ fn node_status(model: &Model, node: &Node) -> Status {
         (NodeState::Ready, Availability::Drain) => Status::new(symbol::WAITING, Tone::Warning, "drained"),
         (NodeState::Ready, Availability::Pause) => Status::new(symbol::WAITING, Tone::Warning, "no new tasks"),
         (NodeState::Ready, _) if model.stale_since_ms().is_some() => {
-            // Without a leader, only the managers that report their status are known to be up.
-            if model.link == Link::Live && model.cluster.managers.contains_key(&node.id) {
+            // Without a leader, only the manager that the console talks to is known to be up.
+            if model.link == Link::Live && model.connected_manager.as_ref() == Some(&node.id) {
                 return Status::new(symbol::WAITING, Tone::Warning, "answering");
             }
             Status::new(symbol::UNKNOWN, Tone::Dim, "was ready")

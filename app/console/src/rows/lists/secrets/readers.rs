@@ -4,7 +4,7 @@ use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::{FileRecordState, Grant, Reading, Secret, SecretFile, Service, Task};
 use wardroom_view::copies::swarm::{self, SwarmServiceUse};
 use wardroom_view::order::Natural;
-use wardroom_view::{evidence, format, rotations, secrets, time};
+use wardroom_view::{Capabilities, evidence, format, rotations, secrets, time};
 
 use super::reader_summary;
 use crate::input::char_key;
@@ -373,10 +373,11 @@ impl Delivery {
     /// Describes whether `task` has received and verified the secret file that `reader.grant` gives it.
     pub fn of(model: &Model, reader: &Reader<'_>, task: &Task) -> Self {
         let view = &model.cluster;
+        let held = secrets::file_records_of_task(view, task)
+            .filter(|record| record.secret_id == reader.grant.secret_id && evidence::was_held(record));
+        let held_version = held.map(|record| record.version).max();
         if tasks::is_state_unknown(model, task) {
-            let held = secrets::file_records_of_task(view, task)
-                .filter(|record| record.secret_id == reader.grant.secret_id && evidence::was_held(record));
-            return Self::problem(match held.map(|record| record.version).max() {
+            return Self::problem(match held_version {
                 Some(version) => plain(format!("had v{version} ")) + warning(symbol::UNKNOWN),
                 None => warning(format!("{} unknown", symbol::UNKNOWN)),
             });
@@ -407,6 +408,12 @@ impl Delivery {
                     verification = verification + plain(format!(" {verified_at}"));
                 }
                 Self { state: version + good(symbol::GOOD), verification }
+            }
+            _ if held_version != Some(file.version) && Capabilities::of(view).verifies_deliveries => {
+                let held = held_version.map_or_else(|| "none".to_owned(), |version| format!("v{version}"));
+                Self::problem(
+                    plain(format!("{held} ")) + accent(format!("{} v{} sent", symbol::UNDER_WAY, file.version)),
+                )
             }
             _ => {
                 let verification = plain(format!(" {}", secrets::not_verified_label(view)));

@@ -230,7 +230,7 @@ pub fn sort_key_from_entry(column: SecretColumn, entry: &Entry) -> Option<SortKe
             Some((at_ms, _)) => number_key(at_ms),
             None => SortKey::Empty,
         },
-        SecretColumn::InMemory => number_key(i64::try_from(entry.files.total()).ok()?),
+        SecretColumn::InMemory => number_key(i64::try_from(entry.files.held()).ok()?),
         SecretColumn::Age => number_key(entry.changed_at_ms.saturating_neg()),
         SecretColumn::Size => number_key(entry.size.into()),
         SecretColumn::UsedBy if !entry.is_granted => SortKey::Empty,

@@ -208,17 +208,16 @@ pub fn file_dots(files: FileCounts, max_symbols: usize) -> Text {
         Dots { count: files.erasure_pending, symbol: symbol::BAD, tone: Tone::Bad },
         Dots { count: files.unknown, symbol: symbol::UNKNOWN, tone: Tone::Warning },
         Dots { count: files.waiting, symbol: symbol::WAITING, tone: Tone::Warning },
-        Dots { count: files.sent, symbol: symbol::UNDER_WAY, tone: Tone::Accent },
         Dots { count: files.verified, symbol: symbol::GOOD, tone: Tone::Good },
     ];
     dots(&groups, max_symbols)
 }
 
 pub fn files_cell(files: FileCounts) -> Cell {
-    match files.total() {
+    match files.held() {
+        0 if files.unanswered > 0 => dim(symbol::UNKNOWN).by_number(0),
         0 => dim(symbol::NOTHING).into(),
-        total if total == files.unanswered => dim(symbol::UNKNOWN).by_number(total),
-        total => file_dots(files, FILE_DOTS).by_number(total),
+        held => file_dots(files, FILE_DOTS).by_number(held),
     }
 }
 

@@ -34,7 +34,7 @@ pub static VERSIONS: Description = Description {
         actions::GRANT_TO_SERVICE,
         actions::ROLL_BACK_SECRET,
         Binding::change("revoke", &[char_key('x')], OperationId::RevokeSecret)
-            .bar("revoke")
+            .bar("revoke version")
             .help("destroy this version, or the whole secret")
             .only_if(can_be_revoked),
         actions::EDIT_SECRET,
