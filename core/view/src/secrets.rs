@@ -180,12 +180,9 @@ pub(crate) fn version_base_name<'a>(view: &ClusterView, secret: &'a Secret) -> &
     &secret.name
 }
 
-/// When the current version was created. If there is none, this is when the secret was last changed.
+/// When the current version was created. Without one, the last version counts, or else the secret's last change.
 pub fn value_created_at_ms(secret: &Secret) -> i64 {
-    match secret.current_version() {
-        Some(version) => version.created_at_ms,
-        None => secret.updated_at_ms,
-    }
+    secret.current_version().or(secret.versions.last()).map_or(secret.updated_at_ms, |version| version.created_at_ms)
 }
 
 /// Whether the delivery of this file to the task is verified.

@@ -196,7 +196,7 @@ fn count_tasks(model: &Model, rotation: &Rotation, only_service: Option<&str>) -
         let mut count = TaskCount { updated: 0, total: 0 };
         for service in services {
             let progress = rotations::service_progress(&model.cluster, rotation, service);
-            count.updated += usize::try_from(progress.done).unwrap_or(usize::MAX);
+            count.updated += usize::try_from(progress.done + progress.watched).unwrap_or(usize::MAX);
             count.total += usize::try_from(progress.tasks).unwrap_or(usize::MAX);
         }
         return count;

@@ -172,7 +172,7 @@ fn an_open_plan_follows_the_tasks() {
     let mut play = play("4");
     play.select("pay_webhook_sig").keys("r").hides("already failing");
     let mut view = cluster();
-    view.tasks.get_mut("t-worker.1").unwrap().set_state(v1::TaskState::Failed);
+    view.tasks.get_mut("t-edge.1").unwrap().set_state(v1::TaskState::Failed);
     play.show(view);
     play.shows("already failing");
 }
@@ -181,4 +181,16 @@ fn an_open_plan_follows_the_tasks() {
 fn a_file_that_was_only_sent_is_not_in_memory() {
     let counts = wardroom_view::secret_index::FileCounts { verified: 8, sent: 4, ..Default::default() };
     assert!(crate::rows::lists::secrets::secret::files_cell(counts).text.to_plain_string().ends_with(" 8"));
+}
+
+#[test]
+fn a_service_of_the_same_name_is_not_in_a_secret_s_history() {
+    let mut view = cluster();
+    let (sequence, last) = view.audit.last_key_value().map(|(sequence, last)| (sequence + 1, last.clone())).unwrap();
+    let (action, object, outcome) = ("service.create".into(), "db_password".into(), "ok".into());
+    view.audit.insert(sequence, v1::AuditRecord { sequence, action, object, outcome, ..last });
+    let mut play = play("4");
+    play.show(view);
+    play.select("db_password").keys("<enter>").shows("History");
+    play.hides("created service");
 }

@@ -180,15 +180,22 @@ pub fn services_by_redundancy<'a>(model: &'a Model, node: &Node) -> (Vec<&'a Ser
     })
 }
 
-/// Draws a symbol for each active task on the node, with a note if some of them have a problem.
 /// What to say of a node without an active task. Those of an unreachable node are given up, but may still run.
 pub fn no_tasks_note(model: &Model, node: &Node) -> Text {
     dim(if members::is_node_unreachable(&model.cluster, node) { "its tasks are unknown" } else { "no tasks" })
 }
 
+/// Draws a symbol for each task that may run on the node, with a note if some of them have a problem.
 fn tasks_cell(model: &Model, node: &Node) -> Cell {
+    let view = &model.cluster;
     if !node.runs_tasks {
         return Text::default().into();
+    }
+    if members::is_node_unreachable(view, node) {
+        let count = view.tasks_on_node(&node.id).filter(|task| members::may_run_unseen(view, task)).count();
+        let unknown = Dots { count, symbol: symbol::UNKNOWN, tone: Tone::Warning };
+        return (dots(&[unknown], SYMBOLS_MAX) + warning(if count == 0 { "unknown" } else { " unknown" }))
+            .by_number(count);
     }
     let mut troubled = Dots { count: 0, symbol: symbol::WARNING, tone: Tone::Warning };
     let mut starting = Dots { count: 0, symbol: symbol::UNDER_WAY, tone: Tone::Accent };
@@ -203,14 +210,10 @@ fn tasks_cell(model: &Model, node: &Node) -> Cell {
     }
 
     let task_count = troubled.count + starting.count + healthy.count;
-    let remark = if task_count == 0 && members::is_node_unreachable(&model.cluster, node) {
-        warning("unknown")
-    } else if task_count == 0 {
+    let remark = if task_count == 0 {
         dim("none")
     } else if troubled.count == 0 {
         Text::default()
-    } else if members::is_node_unreachable(&model.cluster, node) {
-        warning(" unknown")
     } else {
         warning(" unhealthy")
     };

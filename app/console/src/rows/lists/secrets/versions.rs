@@ -440,8 +440,13 @@ fn history_rows<'a>(model: &'a Model, secret_names: &BTreeSet<String>) -> Vec<Ro
     // a cheap prefix test.
     let candidates =
         model.records().rev().filter(|record| secret_names.iter().any(|name| record.object.starts_with(name)));
-    let changes =
-        candidates.filter(|record| !is_delivery_read_or_erasure(record) && secret_names.contains(record.object_name()));
+    // Another kind of object may have the same name.
+    let is_about_secret = |record: &AuditRecord| {
+        matches!(record.action.split_once('.'), Some(("secret" | "rotation" | "source" | "access", _)))
+    };
+    let changes = candidates.filter(|record| {
+        is_about_secret(record) && !is_delivery_read_or_erasure(record) && secret_names.contains(record.object_name())
+    });
     changes.take(HISTORY_MAX).map(audit::record_row).collect()
 }
 
