@@ -1,7 +1,7 @@
 //! Defines how well a claim is known, such as "this file is erased" or "no program uses this key".
 
 use wardroom_api::ClusterView;
-use wardroom_api::v1::{FileRecord, FileRecordState};
+use wardroom_api::v1::{FileRecord, FileRecordState, Reading};
 
 use crate::members;
 
@@ -61,6 +61,15 @@ impl Evidence {
 /// Whether the node can confirm anything at present.
 pub fn is_responding(view: &ClusterView, node_id: &str) -> bool {
     view.nodes.get(node_id).is_some_and(|node| !members::is_node_unreachable(view, node))
+}
+
+/// Whether the file was read. On an unreachable worker, that may have happened since its last report.
+pub fn reading(view: &ClusterView, file: &FileRecord) -> Reading {
+    let is_unreachable = || view.nodes.get(&file.node_id).is_some_and(|node| members::is_node_unreachable(view, node));
+    match file.reading() {
+        Reading::Watched if file.state() != FileRecordState::Erased && is_unreachable() => Reading::Unknown,
+        reading => reading,
+    }
 }
 
 /// Whether the worker had the file when it last reported on it. That is false for a file that was only sent.

@@ -171,9 +171,9 @@ fn a_stopped_manager_has_missed_only_later_destructions() {
 fn an_open_plan_follows_the_tasks() {
     let mut play = play("4");
     play.select("pay_webhook_sig").keys("r").hides("already failing");
-    let mut view = cluster();
-    view.tasks.get_mut("t-edge.1").unwrap().set_state(v1::TaskState::Failed);
-    play.show(view);
+    let mut task = play.model.cluster.tasks["t-edge.1"].clone();
+    task.set_state(v1::TaskState::Failed);
+    super::map::put(&mut play, task);
     play.shows("already failing");
 }
 
@@ -189,8 +189,16 @@ fn a_service_of_the_same_name_is_not_in_a_secret_s_history() {
     let (sequence, last) = view.audit.last_key_value().map(|(sequence, last)| (sequence + 1, last.clone())).unwrap();
     let (action, object, outcome) = ("service.create".into(), "db_password".into(), "ok".into());
     view.audit.insert(sequence, v1::AuditRecord { sequence, action, object, outcome, ..last });
-    let mut play = play("4");
-    play.show(view);
-    play.select("db_password").keys("<enter>").shows("History");
+    let mut play = super::map::showing((120, 40), view);
+    play.keys("4").select("db_password").keys("<enter>").shows("History");
     play.hides("created service");
+}
+
+#[test]
+fn a_task_on_a_silent_worker_may_have_read_its_file() {
+    let mut play = play("4");
+    play.select("pay_webhook_sig").keys("r").shows("no restart");
+    let mut play = with_silent_workers(NodeState::Unknown, |_| {});
+    play.keys("4").select("pay_webhook_sig").keys("<enter>").hides("not yet");
+    play.keys("r").shows("restart if stale");
 }

@@ -16,7 +16,7 @@ use crate::msg::{Mouse, Msg};
 use crate::rows::selection;
 use crate::theme::{Theme, Tint};
 
-fn showing(size: (u16, u16), view: ClusterView) -> Play {
+pub(super) fn showing(size: (u16, u16), view: ClusterView) -> Play {
     let mut play = empty(size);
     play.show(view);
     play.buffer();
@@ -31,7 +31,7 @@ fn press(play: &mut Play, keys: &[&str]) -> String {
     selection::name(&play.model).unwrap_or_default()
 }
 
-fn put(play: &mut Play, object: impl Into<Object>) {
+pub(super) fn put(play: &mut Play, object: impl Into<Object>) {
     let index = play.model.cluster.index + 1;
     let put = Change { action: Some(change::Action::Put(object.into())) };
     play.feed(watch_message::Body::Changes(Changes { changes: vec![put] }), index);

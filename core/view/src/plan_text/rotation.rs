@@ -12,7 +12,7 @@ use super::line::{MAX_SIMILAR_LINES, PlanLine, merge_similar_lines};
 use super::outline::Outline;
 use crate::copies::{self, old_values, swarm};
 use crate::order::natural_order;
-use crate::{Capabilities, credentials, format, grants, members, secrets, service_status, time};
+use crate::{Capabilities, credentials, evidence, format, grants, members, secrets, service_status, time};
 
 /// If there are more tasks or nodes than this, a line counts them instead of naming them.
 const MAX_NAMES: usize = 8;
@@ -347,7 +347,7 @@ fn tasks_that_may_restart<'a>(view: &ClusterView, tasks: &[&'a Task], grants: &[
         let mut files =
             secrets::file_records_of_task(view, task).filter(|file| has_on_change_auto(grants, &file.target));
         // Only `Watched` means that the file has certainly not been read.
-        if files.any(|file| file.reading() != Reading::Watched) {
+        if files.any(|file| evidence::reading(view, file) != Reading::Watched) {
             names.push(task.name.as_str());
         }
     }

@@ -50,7 +50,7 @@ pub fn json(secret: &v1::Secret, file_records: &[v1::FileRecord], view: &Cluster
                 message, never_confirmed,
                 place: copies::location(view, file_record),
                 swarm: swarm::copy_of(file_record).map(swarm_json),
-                read: is_read(file_record),
+                read: is_read(view, file_record),
                 read_at: read_at(file_record),
             )
         })
@@ -81,7 +81,7 @@ pub fn table(file_records: &[v1::FileRecord], view: &ClusterView, now_ms: i64) -
             state,
             &time::ago(file_record.since_ms, now_ms),
             &receipt,
-            &read_text(file_record, now_ms),
+            &read_text(view, file_record, now_ms),
         ]);
     }
     table
@@ -198,9 +198,9 @@ fn receipt_label(file_record: &v1::FileRecord) -> Option<&'static str> {
     }
 }
 
-/// Whether the task's own program has read the file; `None` if the worker cannot detect reads.
-fn is_read(file_record: &v1::FileRecord) -> Option<bool> {
-    match file_record.reading() {
+/// Whether the task's own program has read the file; `None` if that is unknown.
+fn is_read(view: &ClusterView, file_record: &v1::FileRecord) -> Option<bool> {
+    match wardroom_view::evidence::reading(view, file_record) {
         v1::Reading::Unknown => None,
         v1::Reading::Watched => Some(false),
         v1::Reading::Read => Some(true),
@@ -209,14 +209,14 @@ fn is_read(file_record: &v1::FileRecord) -> Option<bool> {
 
 /// The time at which the task first read the file, in RFC 3339 format.
 fn read_at(file_record: &v1::FileRecord) -> Option<String> {
-    (is_read(file_record) == Some(true)).then(|| time::rfc3339(file_record.read_at_ms))
+    (file_record.reading() == v1::Reading::Read).then(|| time::rfc3339(file_record.read_at_ms))
 }
 
 /// Returns the text of the READ column, which says whether and when the task read the file. The text is empty if the
 /// file was never read and doesn't currently exist.
-fn read_text(file_record: &v1::FileRecord, now_ms: i64) -> String {
+fn read_text(view: &ClusterView, file_record: &v1::FileRecord, now_ms: i64) -> String {
     let is_present = file_record.state() == v1::FileRecordState::Present;
-    match is_read(file_record) {
+    match is_read(view, file_record) {
         Some(true) => time::ago(file_record.read_at_ms, now_ms),
         Some(false) if is_present => "not read".to_owned(),
         None if is_present => "unknown".to_owned(),
@@ -347,7 +347,7 @@ mod tests {
         let mut file_record = file_record("n1", "web.1", 2, v1::FileRecordState::Present);
         let printed = |file_record: &v1::FileRecord| {
             let json = json(&secret(), std::slice::from_ref(file_record), &workers());
-            (read_text(file_record, 1_767_323_050_595), json[0]["read"].clone(), json[0]["read_at"].clone())
+            (read_text(&workers(), file_record, 1_767_323_050_595), json[0]["read"].clone(), json[0]["read_at"].clone())
         };
         assert_eq!(printed(&file_record), ("unknown".into(), Value::Null, Value::Null));
         file_record.reading = v1::Reading::Watched as i32;

@@ -18,7 +18,7 @@ use crate::model::navigation::Tab;
 use crate::model::operation::Changed;
 use crate::model::overlay::{Command, Overlay, TextPage};
 use crate::model::size::WIDE;
-use crate::model::{Level, Link, Model, TABS};
+use crate::model::{Level, Link, MESSAGE_VISIBLE_MS, Model, TABS};
 use crate::operations::OperationId;
 use crate::screens::{Canvas, lesson};
 use crate::theme::{Tone, symbol};
@@ -256,7 +256,10 @@ fn result_notice(model: &Model) -> Option<Notice> {
             // The change is still in progress.
             None => accent(symbol::UNDER_WAY),
         };
-        return Some(Notice { marker, text: change.text.clone() });
+        // A warning stays for a while, during which it may stop being true.
+        let is_old = change.level.is_some() && model.now_ms.saturating_sub(change.since_ms) >= MESSAGE_VISIBLE_MS;
+        let at = if is_old { format!("as of {}: ", time::clock(change.since_ms)) } else { String::new() };
+        return Some(Notice { marker, text: at + &change.text });
     }
 
     let message = message?;

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use wardroom_api::v1::{Availability, FileRecord, FileRecordState, Node, NodeState, Reading, Role, Service, Task};
 use wardroom_view::managers::{LAG_WARNING_ENTRIES, Manager, managers};
 use wardroom_view::order::Natural;
-use wardroom_view::{Backend, Capabilities, format, history, members, secrets, time};
+use wardroom_view::{Backend, Capabilities, evidence, format, history, members, secrets, time};
 
 use crate::input::{char_key, ctrl};
 use crate::model::{Link, Model, ScreenId, Tab};
@@ -367,7 +367,7 @@ fn file_state(model: &Model, file: &FileRecord) -> Text {
 
 /// Shows whether and when the task's program has read the file.
 fn read_cell(model: &Model, file: &FileRecord) -> Cell {
-    match file.reading() {
+    match evidence::reading(&model.cluster, file) {
         Reading::Read => plain(time::clock_or_day(model.now_ms, file.read_at_ms)).by_time(file.read_at_ms),
         Reading::Watched => dim("not yet").into(),
         Reading::Unknown => dim("-").into(),

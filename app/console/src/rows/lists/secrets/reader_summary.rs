@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{Reading, Secret, Task, Version, VersionState};
 use wardroom_view::order::Natural;
-use wardroom_view::{format, grants, secrets, time};
+use wardroom_view::{evidence, format, grants, secrets, time};
 
 use super::readers::{self, Reader};
 use crate::model::Model;
@@ -45,7 +45,8 @@ impl Reads {
         if let Some(file) = read_files.max_by_key(|file| (file.version, Reverse(file.read_at_ms))) {
             return Self::First { at_ms: file.read_at_ms, version: file.version };
         }
-        let are_all_watched = !files.is_empty() && files.iter().all(|file| file.reading() == Reading::Watched);
+        let are_all_watched =
+            !files.is_empty() && files.iter().all(|file| evidence::reading(view, file) == Reading::Watched);
         if are_all_watched { Self::None } else { Self::Unknown }
     }
 }

@@ -382,7 +382,7 @@ impl Delivery {
                 None => warning(format!("{} unknown", symbol::UNKNOWN)),
             });
         }
-        let Some(file) = reader.file_in(task) else {
+        let Some(file) = reader.file_in(task).filter(|_| !task.node_id.is_empty()) else {
             return Self::problem(warning(symbol::WAITING) + " waiting".into());
         };
         // Version 0 means that the secret has no value left to deliver.
@@ -447,7 +447,7 @@ pub fn read_cell(model: &Model, reader: &Reader<'_>, task: &Task) -> Cell {
         Some(record) if record.reading() == Reading::Read => {
             plain(time::clock_or_day(model.now_ms, record.read_at_ms)).by_time(record.read_at_ms)
         }
-        Some(record) if record.reading() == Reading::Watched => dim("not yet").into(),
+        Some(record) if evidence::reading(&model.cluster, record) == Reading::Watched => dim("not yet").into(),
         _ => dim("-").into(),
     }
 }

@@ -227,8 +227,9 @@ fn version_phase(model: &Model, secret: &Secret, version: &Version, usage: &Vers
     if usage.is_arriving {
         return VersionPhase::Arriving;
     }
+    let mut files = model.cluster.file_records_of_secret(&secret.id);
     let is_unused = model.states.state(secret, model.now_ms) == SecretState::Unused
-        || model.states.files_of_secret(&secret.id).total() == 0;
+        || !files.any(|file| file.version == version.number && wardroom_view::evidence::was_held(file));
     if is_current && is_unused {
         return VersionPhase::Unused;
     }

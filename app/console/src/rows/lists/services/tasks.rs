@@ -8,7 +8,7 @@ use wardroom_api::ClusterView;
 use wardroom_api::Labeled;
 use wardroom_api::v1::{FileRecordState, Reading, Rotation, RotationPhase, SecretFile, Service, Task, TaskState};
 use wardroom_view::order::Natural;
-use wardroom_view::{format, history, members, rotations, secrets, time};
+use wardroom_view::{evidence, format, history, members, rotations, secrets, time};
 
 use crate::model::activity::{Event, HOUR_MS};
 use crate::model::{Model, ScreenId};
@@ -373,7 +373,7 @@ pub fn file_state(model: &Model, task: &Task, file: &SecretFile) -> Text {
 /// Says whether and when the task's program has read a file. The text is empty if that is unknown.
 pub fn file_read_state(model: &Model, task: &Task, file: &SecretFile) -> Text {
     let Some(file_record) = secrets::file_record(&model.cluster, task, file) else { return Text::default() };
-    match file_record.reading() {
+    match evidence::reading(&model.cluster, file_record) {
         Reading::Read => dim(format!("read {}", time::clock_or_day(model.now_ms, file_record.read_at_ms))),
         Reading::Watched => dim("not read yet"),
         Reading::Unknown => Text::default(),
