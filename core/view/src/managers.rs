@@ -90,38 +90,46 @@ pub fn with_managers(mut view: ClusterView, status: &StatusResponse) -> ClusterV
     view
 }
 
-/// The hostnames of the unreachable managers that may have missed the deletion of one of the secret's values.
-pub fn unreachable_without(view: &ClusterView, secret: &Secret) -> Vec<String> {
-    unreachable_with_values(view, secret, secret.versions.iter().filter(|version| !version.has_value()))
-}
-
-fn unreachable_with_values<'a>(
-    view: &ClusterView,
-    secret: &Secret,
-    versions: impl Iterator<Item = &'a Version>,
-) -> Vec<String> {
-    // A Docker Swarm does not report its managers' logs.
-    if view.unreachable_managers.is_empty() || !Capabilities::of(view).destroys_revoked_values {
-        return Vec::new();
-    }
-    let index = versions.map(|version| deletion_index(view, secret, version)).max().unwrap_or(secret.version_index);
-    // A removed secret has no index.
-    if index == 0 {
+/// The managers that are not known to have the log entry at `index`. One that hangs counts as reachable for some
+/// seconds, so only a report proves that it has the entry.
+pub fn without_entry(view: &ClusterView, index: u64) -> Vec<Manager<'_>> {
+    // A removed secret has no index, and a Docker Swarm does not report its managers' logs.
+    if index == 0 || !Capabilities::of(view).destroys_revoked_values {
         return Vec::new();
     }
     let followers = view.leader().map_or_default(|leader| leader.followers.as_slice());
-    let has_entry = |id: &String| {
-        followers.iter().any(|follower| follower.node_id == *id && follower.matched >= index)
-            || view.managers.get(id).is_some_and(|status| status.last_index >= index)
-    };
-    view.unreachable_managers.keys().filter(|id| !has_entry(id)).map(|id| view.hostname(id).to_owned()).collect()
+    let mut managers = managers(view);
+    managers.retain(|manager| {
+        let is_behind = manager.status.map_or(manager.unreachable_reason.is_some(), |status| status.last_index < index);
+        is_behind && !followers.iter().any(|follower| follower.node_id == manager.node.id && follower.matched >= index)
+    });
+    managers
+}
+
+/// The managers that may have missed the deletion of one of the secret's values.
+pub fn without_erasure<'a>(view: &'a ClusterView, secret: &Secret) -> Vec<Manager<'a>> {
+    with_values(view, secret, secret.versions.iter().filter(|version| !version.has_value()))
+}
+
+fn with_values<'a, 'b>(
+    view: &'a ClusterView,
+    secret: &Secret,
+    versions: impl Iterator<Item = &'b Version>,
+) -> Vec<Manager<'a>> {
+    // This saves the search of the audit records.
+    if without_entry(view, secret.version_index).is_empty() {
+        return Vec::new();
+    }
+    let index = versions.map(|version| deletion_index(view, secret, version)).max();
+    without_entry(view, index.unwrap_or(secret.version_index))
 }
 
 /// Says which managers may have missed the destruction of a secret's version, as `may still be on manager-3`.
 pub fn may_remain_on(view: &ClusterView, secret_id: &str, version: u32) -> Option<String> {
     let secret = view.secrets.get(secret_id)?;
-    let behind = unreachable_with_values(view, secret, secret.version(version).into_iter());
-    (!behind.is_empty()).then(|| format!("may still be on {}", behind.join(", ")))
+    let behind = with_values(view, secret, secret.version(version).into_iter());
+    let hostnames = Vec::from_iter(behind.iter().map(|manager| manager.node.hostname.as_str()));
+    (!behind.is_empty()).then(|| format!("may still be on {}", hostnames.join(", ")))
 }
 
 /// The earliest Raft index at which the version's value is known to be deleted.

@@ -7,7 +7,7 @@ use tokio::time::Instant;
 use wardroom_api::ClusterView;
 use wardroom_api::v1::{AuditFilter, AuditRecord, Kind, RotateSecretResponse};
 use wardroom_report::Report;
-use wardroom_view::managers::with_managers;
+use wardroom_view::managers::{self, Manager, with_managers};
 use wardroom_view::{Capabilities, service_status};
 
 use super::wait::{self, LiveView, Observation};
@@ -136,11 +136,13 @@ pub async fn wait(
 ) -> Result<(Verdict, FinalState), Report> {
     let mut watch = Watch::default();
     watch.wait(change, index, command, session, |_, verdict| show_progress(verdict, session)).await?;
-    let Watch { live, has_stalled, .. } = watch;
+    let Watch { live, mut has_stalled, .. } = watch;
     let mut view = live.map_or_default(LiveView::into_view);
     // The audit records don't affect progress, so they are only read for the final verdict.
     let records = if verdict::needs_records(change, &view) {
-        read_history(&mut view, session).await.map_err(|error| error.message)
+        let records = read_history(&mut view, session).await;
+        has_stalled |= lacks_report(&view);
+        records.map_err(|error| error.message)
     } else {
         Ok(Vec::new())
     };
@@ -182,11 +184,31 @@ pub(super) fn show_progress(verdict: &Verdict, session: &Session) {
 async fn read_history(view: &mut ClusterView, session: &Session) -> Result<Vec<AuditRecord>, Report> {
     if Capabilities::of(view).has_monitoring {
         view.monitoring = session.view(&[Kind::Cluster, Kind::Monitoring]).await?.monitoring;
-        let status = session.status().await?;
-        *view = with_managers(std::mem::take(view), &status);
+        add_managers(view, session).await?;
     }
     let (_cluster, records) = session.audit_records(AuditFilter::default()).await?;
     Ok(records)
+}
+
+/// Adds the managers' statuses to the view. They are published a few times a second, so this waits briefly for those
+/// that are older than the view.
+pub async fn add_managers(view: &mut ClusterView, session: &Session) -> Result<(), Report> {
+    const POLL_INTERVAL: Duration = Duration::from_millis(50);
+    const POLLS_MAX: usize = 40;
+
+    for _ in 0..POLLS_MAX {
+        let status = session.status().await?;
+        *view = with_managers(std::mem::take(view), &status);
+        if !lacks_report(view) {
+            break;
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+    Ok(())
+}
+
+fn lacks_report(view: &ClusterView) -> bool {
+    managers::without_entry(view, view.index).iter().any(Manager::is_reachable)
 }
 
 /// Estimates the current time on the managers' clock, without trusting this machine's clock.

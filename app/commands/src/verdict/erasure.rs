@@ -133,7 +133,9 @@ impl<'a> Revocation<'a> {
 
         let mut verdict = match Verdict::combine(&revoked, unfinished_parts) {
             Some(unfinished) => unfinished,
-            None => self.success(inputs),
+            None => {
+                leftovers::awaited_manager(inputs, self.secret_id, &revoked).unwrap_or_else(|| self.success(inputs))
+            }
         };
         if !verdict.is_under_way() {
             leftovers::add_warnings(&mut verdict, inputs, self.secret_id, self.version);
@@ -212,8 +214,8 @@ impl<'a> Revocation<'a> {
             _ => "",
         };
         let secret = inputs.view.secrets.get(self.secret_id);
-        let is_on_all = secret.is_none_or(|secret| managers::unreachable_without(inputs.view, secret).is_empty());
-        let scope = if is_on_all { "" } else { " on the reachable managers" };
+        let is_on_all = secret.is_none_or(|secret| managers::without_erasure(inputs.view, secret).is_empty());
+        let scope = if is_on_all { "" } else { " on most managers" };
         format!("{reference}: revoked and destroyed{scope}{assurance}")
     }
 

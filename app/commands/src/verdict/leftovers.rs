@@ -101,14 +101,24 @@ pub fn affected_backups<'a>(
     }
 }
 
+/// Returns a verdict while a reachable manager has not reported the erasure of a value. If that takes too long, the
+/// change ends with a warning instead.
+pub(super) fn awaited_manager(inputs: &VerdictInputs<'_>, secret_id: &str, achieved: &str) -> Option<Verdict> {
+    const REPORT_TIMEOUT: std::time::Duration = std::time::Duration::from_secs(3);
+
+    let secret = inputs.view.secrets.get(secret_id).filter(|_| !inputs.has_stalled)?;
+    let is_awaited = managers::without_erasure(inputs.view, secret).iter().any(managers::Manager::is_reachable);
+    is_awaited.then(|| Verdict::under_way(format!("{achieved}; waiting for the managers"), REPORT_TIMEOUT))
+}
+
 /// Adds warnings about the places from which wardroom cannot erase a value: stopped managers, programs and backups.
 pub(super) fn add_warnings(verdict: &mut Verdict, inputs: &VerdictInputs<'_>, secret_id: &str, version: VersionScope) {
     if let Some(secret) = inputs.view.secrets.get(secret_id) {
-        for hostname in managers::unreachable_without(inputs.view, secret) {
-            verdict.note(
-                NoteLevel::Warning,
-                format!("{hostname} is unreachable, and may store the value until it is back"),
-            );
+        for manager in managers::without_erasure(inputs.view, secret) {
+            let (hostname, state) =
+                (&manager.node.hostname, if manager.is_reachable() { "behind" } else { "unreachable" });
+            verdict
+                .note(NoteLevel::Warning, format!("{hostname} is {state}, and may store the value until it is back"));
         }
     }
     let files_in_use = remains::files_in_use(inputs.view, secret_id, |number| version.includes(number));

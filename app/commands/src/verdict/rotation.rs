@@ -148,6 +148,13 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
         return Verdict::under_way(format!("{achieved}; checking who still has the old value"), READERS_TIMEOUT);
     }
 
+    if erases_old
+        && cleanup_failure.is_none()
+        && let Some(verdict) = leftovers::awaited_manager(inputs, secret_id, &achieved)
+    {
+        return verdict;
+    }
+
     let delivery = DeliveryStatus::of_version(view, secret_id, *to);
     let mut verdict = cleanup_failure.unwrap_or_else(|| {
         let erased = match erases_old.then(|| ErasureStatus::after_rotation(view, rotation)) {

@@ -202,3 +202,16 @@ fn a_task_on_a_silent_worker_may_have_read_its_file() {
     play.keys("4").select("pay_webhook_sig").keys("<enter>").hides("not yet");
     play.keys("r").shows("restart if stale");
 }
+
+#[test]
+fn a_manager_that_hangs_has_erased_nothing_although_it_counts_as_reachable() {
+    let mut view = cluster();
+    let last_index = view.managers.values().map(|status| status.last_index).max().unwrap();
+    view.audit.clear();
+    view.secrets.get_mut("s-db_password").unwrap().version_index = last_index + 1;
+    for status in view.managers.values_mut().filter(|status| status.node_id != "id-mgr-3") {
+        status.last_index = last_index + 1;
+    }
+    let text = wardroom_view::managers::may_remain_on(&view, "s-db_password", 1);
+    assert_eq!(text.as_deref(), Some("may still be on mgr-3"));
+}

@@ -364,9 +364,11 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
     let stored_version =
         leak.versions.iter().copied().find(|number| secrets::is_value_stored(view, &secret.id, *number));
     let Some(number) = stored_version else {
-        let behind = managers::unreachable_without(view, secret);
+        let behind = managers::without_erasure(view, secret);
         if !behind.is_empty() {
-            return Step::unknown(goal, format!("may still be on {}", copies::abbreviated_list(&behind)));
+            let hostnames = Vec::from_iter(behind.iter().map(|manager| manager.node.hostname.clone()));
+            let step = if behind.iter().all(managers::Manager::is_reachable) { Step::pending } else { Step::unknown };
+            return step(goal, format!("may still be on {}", copies::abbreviated_list(&hostnames)));
         }
         return match leak.destroyed_at_ms {
             None | Some(UNKNOWN_TIME_MS) => Step::done(goal, "it is no longer listed".to_owned()),

@@ -13,7 +13,6 @@ use wardroom_report::{Exit, Report, sanitize};
 use wardroom_view::access::history::Reader;
 use wardroom_view::backups::BackupWithValue;
 use wardroom_view::exposure::{self, Exposure, Holder, LeakedVersion, Step};
-use wardroom_view::managers::with_managers;
 use wardroom_view::members;
 
 use crate::nouns::secret::requests::{external_source_settings, missing_version_error, split_version};
@@ -47,7 +46,8 @@ pub async fn run(arguments: &SecretExposure, session: &mut Session) -> Result<()
         Err(report) if report.exit != Exit::NotFound => return Err(report),
         lookup => lookup,
     };
-    let view = with_managers(session.view(exposure::KINDS).await?, &session.status().await?);
+    let mut view = session.view(exposure::KINDS).await?;
+    crate::follow::change::add_managers(&mut view, session).await?;
     let (_, records) = session.audit_records(AuditFilter::default()).await?;
     let records: Vec<&AuditRecord> = records.iter().collect();
 

@@ -284,7 +284,7 @@ fn secret_cell(model: &Model, secret: &Secret, column: SecretColumn) -> Cell {
         SecretColumn::Version => plain(format!("v{}", secret.current)).by_number(secret.current),
         SecretColumn::State => match (model.states.state(secret, model.now_ms), partly_revoked_label(secret)) {
             (SecretState::Revoked, Some(label)) => Status::new(symbol::WARNING, Tone::Warning, label).text().into(),
-            (SecretState::Revoked, None) if !managers::unreachable_without(&model.cluster, secret).is_empty() => {
+            (SecretState::Revoked, None) if !managers::without_erasure(&model.cluster, secret).is_empty() => {
                 Status::new(symbol::UNKNOWN, Tone::Warning, "may remain").text().into()
             }
             (state, _) => secret_status(state).text().into(),

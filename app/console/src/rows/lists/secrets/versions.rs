@@ -482,7 +482,7 @@ fn details(model: &Model, row: &Selection<'_>) -> Option<Details> {
 fn storage_note(model: &Model, secret_id: &str, version: &Version) -> &'static str {
     if !secrets::is_value_stored(&model.cluster, secret_id, version.number) {
         let is_on_all = managers::may_remain_on(&model.cluster, secret_id, version.number).is_none();
-        return if is_on_all { "erased on the managers" } else { "erased on the reachable managers" };
+        return if is_on_all { "erased on the managers" } else { "erased on most managers" };
     }
     match Capabilities::of(&model.cluster).backend {
         Backend::DockerSwarm if version.state() == VersionState::Revoked => "still kept by Docker",
