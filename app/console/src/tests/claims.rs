@@ -106,9 +106,11 @@ fn a_rotation_does_not_say_that_a_stopped_manager_has_erased_the_old_value() {
         version.key_check.clear();
         version.state_since_ms = i64::MAX / 2;
     }
+    view.managers.values_mut().for_each(|status| status.last_index = last_index + 9);
     let mut play = play("");
     play.show(view.clone());
     play.keys("8<enter>").shows("The managers have erased v3");
+    view.managers.get_mut("id-mgr-1").unwrap().last_index = last_index;
     view.unreachable_managers.insert("id-mgr-1".into(), "no heartbeat".into());
     play.show(view);
     play.hides("The managers have erased");
@@ -147,6 +149,7 @@ fn a_grant_on_silent_workers_is_unknown() {
 fn a_stopped_manager_has_missed_only_later_destructions() {
     let mut view = cluster();
     let last_index = view.managers["id-mgr-1"].last_index;
+    view.managers.values_mut().for_each(|status| status.last_index = last_index);
     let secret = view.secrets.get_mut("s-db_password").unwrap();
     secret.version_index = last_index + 9;
     (secret.versions[0].state_since_ms, secret.versions[1].state_since_ms) = (10, 30);
@@ -174,6 +177,7 @@ fn an_open_plan_follows_the_tasks() {
     let mut task = play.model.cluster.tasks["t-edge.1"].clone();
     task.set_state(v1::TaskState::Failed);
     super::map::put(&mut play, task);
+    play.plan();
     play.shows("already failing");
 }
 
@@ -196,11 +200,12 @@ fn a_service_of_the_same_name_is_not_in_a_secret_s_history() {
 
 #[test]
 fn a_task_on_a_silent_worker_may_have_read_its_file() {
-    let mut play = play("4");
-    play.select("pay_webhook_sig").keys("r").shows("no restart");
-    let mut play = with_silent_workers(NodeState::Unknown, |_| {});
-    play.keys("4").select("pay_webhook_sig").keys("<enter>").hides("not yet");
-    play.keys("r").shows("restart if stale");
+    let view = with_silent_workers(NodeState::Unknown, |_| {}).model.cluster;
+    let mut file =
+        view.file_records.values().find(|file| file.state() == v1::FileRecordState::Present).unwrap().clone();
+    file.set_reading(v1::Reading::Watched);
+    assert_eq!(wardroom_view::evidence::reading(&view, &file), v1::Reading::Unknown);
+    assert_eq!(wardroom_view::evidence::reading(&cluster(), &file), v1::Reading::Watched);
 }
 
 #[test]

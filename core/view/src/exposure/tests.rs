@@ -79,6 +79,8 @@ fn several_destroyed_versions_are_dated_by_the_last() {
 fn a_value_is_not_destroyed_while_an_unreachable_manager_has_missed_the_change() {
     let mut view = view(vec![version(1, VersionState::Destroyed, 0), version(2, VersionState::Current, 0)]);
     view.secrets.get_mut("s").unwrap().version_index = 20;
+    let role = wardroom_api::v1::Role::Manager.into();
+    view.nodes.insert("m".into(), wardroom_api::v1::Node { role, ..crate::testing::node("m", "m1") });
     view.unreachable_managers.insert("m".into(), "stopped".into());
     for (last_index, evidence) in [(19, Evidence::Unknown), (20, Evidence::Confirmed)] {
         view.managers.insert("m".into(), wardroom_api::v1::ManagerStatus { last_index, ..Default::default() });

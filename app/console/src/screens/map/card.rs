@@ -493,7 +493,7 @@ fn file_line(context: &DrawContext<'_>, file: &File<'_>, width: u16) -> Line {
 
     let suffix = match file.state {
         FileState::Erased => " erased",
-        FileState::Unanswered => " assigned",
+        FileState::Unanswered => " unconfirmed",
         _ => "",
     };
     let right = styled(format!("v{}{suffix}", record.version), tone);

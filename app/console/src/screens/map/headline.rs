@@ -73,7 +73,7 @@ fn location_headline(context: &DrawContext<'_>, distribution: &Distribution<'_>,
         let total = format::count(context.workers.len(), "worker");
         format!("in {files} on {} of {total}", format::number(distribution.worker_count()))
     } else if distribution.in_memory().next().is_some() {
-        "assigned, but not confirmed".to_owned()
+        "not confirmed on any worker".to_owned()
     } else if is_in_swarm {
         "only in a Docker Swarm".to_owned()
     } else {

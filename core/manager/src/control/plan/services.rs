@@ -427,7 +427,8 @@ pub(super) fn add_auto_restart_steps(
     }
     let mut replaced_tasks = Vec::new();
     let mut unaffected_tasks = Vec::new();
-    for task in live_tasks(state, service) {
+    // The change does not reach the tasks of a node that is down, so it restarts none of them now.
+    for task in live_tasks(state, service).into_iter().filter(|task| !state.is_unreachable(task)) {
         match replacement_reason(state, task, targets) {
             Some(reason) => replaced_tasks.push(format!("{} ({reason})", task.name)),
             None => unaffected_tasks.push(task.name.clone()),
