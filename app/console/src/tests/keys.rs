@@ -259,6 +259,7 @@ fn enter_opens_what_was_stolen() {
 fn the_arrows_and_the_filter_choose_the_value_and_r_rotates_it() {
     let mut view = cluster();
     view.secrets.get_mut("s-smtp_key").unwrap().name = "a_spare".into();
+    view.managers.values_mut().for_each(|status| status.last_index = view.index);
     let mut play = keys_of(view);
     assert_eq!(values::selected_secret(&play.model).unwrap().name, "db_password", "it is in use");
     play.shows("v1: key destroyed");

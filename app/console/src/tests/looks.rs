@@ -396,6 +396,7 @@ fn a_docker_swarm_has_the_versions_whose_keys_it_does_not_report() {
     let mut view = cluster();
     let versions = view.secrets.values_mut().flat_map(|secret| &mut secret.versions);
     versions.for_each(|version| version.key_check.clear());
+    view.managers.values_mut().for_each(|status| status.last_index = view.index);
     let mut play = sized((120, 40), "");
     play.show(view);
     play.open(ScreenId::Secrets).enter().enter();
