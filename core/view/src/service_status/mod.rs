@@ -365,7 +365,9 @@ fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
     let slots = SlotSummary::new(context.slot_states());
     // A replica counts as settled until its silent worker is marked as down.
     let known_to_run = context.tasks.iter().filter(|task| members::is_task_running(context.view, task)).count();
-    let (running, total) = (slots.running.min(known_to_run), slots.total);
+    let running = slots.running.min(known_to_run);
+    // As in the lists, the task of a global service on a node that is down counts too.
+    let total = slots.total.max(desired_tasks(context.view, context.service, context.tasks));
 
     if let Some(mut failure) = slots.failures.into_iter().next() {
         // The task of a files service goes on while its units are stopped.
@@ -406,7 +408,7 @@ fn combine_slots(context: &ServiceContext<'_>) -> ServiceStatus {
     }
 
     // Every slot is now either settled or done.
-    if total == 0 && context.spec.global {
+    if slots.total == 0 && context.spec.global {
         return status_without_nodes(context);
     }
     let are_all_done = running == 0 && slots.done > 0;
