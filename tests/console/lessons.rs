@@ -24,8 +24,8 @@ const SHOWN: usize = 1;
 const READ: Duration = Duration::from_millis(350);
 /// Keys that are further apart than this do not arrive together.
 const BETWEEN_KEYS: Duration = Duration::from_millis(15);
-/// What a page says whenever a key came too early.
-const EARLY: &str = "press the key again";
+/// What a page says whenever a key came too early. The next word may be on another line.
+const EARLY: &str = "press the key";
 /// How the key bar ends while a page waits for its confirmation.
 const UNCONFIRMED: &str = "nothing has changed yet";
 /// How the key bar ends while the command of a page is running. The page ignores keys meanwhile.
