@@ -131,15 +131,16 @@ fn next_forward_phase(
     let mut is_verifying = false;
     let mut preexisting_failure = None;
     for (queue, counts) in queues.iter().zip(progress) {
-        let has_switched = all_tasks_switched(queue, rotation) && all_slots_filled(queue, rotation);
-        if has_switched && counts.verified == counts.tasks && counts.settled == counts.tasks {
+        let all_switched = queue.unfinished_tasks().all(|task| has_switched(queue, task, rotation))
+            && all_slots_filled(queue, rotation);
+        if all_switched && counts.verified == counts.tasks && counts.settled == counts.tasks {
             continue;
         }
         // This service has not finished. A service that has been failing since before the rotation may never finish.
         // So the rotation does not wait for such a service, and fails once the other services are done.
         match find_preexisting_failure(queue, rotation) {
             Some(failure) => preexisting_failure = Some(failure),
-            None if has_switched => is_verifying = true,
+            None if all_switched => is_verifying = true,
             None => is_rolling = true,
         }
     }
@@ -174,11 +175,7 @@ fn explain_wait(queue: &RolloutQueue<'_>, rotation: &Rotation) -> Option<String>
             task.name
         ));
     }
-    let is_held = |task: &Task| {
-        !may_change_now(queue, task)
-            && task.files.iter().any(|file| file.secret == rotation.secret && file.version != rotation.to)
-    };
-    if queue.service.is_paused() && queue.live_tasks().any(is_held) {
+    if queue.service.is_paused() && queue.live_tasks().any(|task| is_held(queue, task, rotation)) {
         return Some(RotationMessage::UpdatePaused { service: &queue.service.spec.name }.to_string());
     }
     if let Some(reason) = explain_wait_for_readers(queue, rotation) {
@@ -300,6 +297,10 @@ fn next_rollback_phase(state: &State, rotation: &Rotation, queues: &[RolloutQueu
     if state.rotation_progress(&rollback).iter().all(|counts| counts.verified == counts.tasks) {
         return (RotationPhase::RolledBack, rotation.message.clone());
     }
+    if let Some(task) = queues.iter().find_map(|queue| queue.live_tasks().find(|task| is_held(queue, task, &rollback))) {
+        let cause = format!("task {} cannot be replaced now, and keeps a still earlier version", task.name);
+        return (RotationPhase::Failed, format!("{}; {cause}", rotation.message));
+    }
 
     // If a worker cannot deliver the previous version either, the rollback could wait forever.
     let mut tasks = queues.iter().flat_map(RolloutQueue::live_tasks);
@@ -311,7 +312,7 @@ fn next_rollback_phase(state: &State, rotation: &Rotation, queues: &[RolloutQueu
     }
 }
 
-/// Whether all tasks of the service have returned to the previous version, which is `rollback.to`.
+/// Whether all tasks of the service that can do so have returned to the previous version, which is `rollback.to`.
 fn has_rolled_back(queue: &RolloutQueue<'_>, rollback: &Rotation) -> bool {
     // Wait until every replica has a task again. The exception is a service that was already failing before the
     // rotation, which may never get there.
@@ -319,7 +320,7 @@ fn has_rolled_back(queue: &RolloutQueue<'_>, rollback: &Rotation) -> bool {
         return false;
     }
     // Until its reload hook has finished, a program may still use the failed version. Then it has to come back.
-    all_tasks_switched(queue, rollback)
+    queue.unfinished_tasks().all(|task| has_switched(queue, task, rollback) || is_held(queue, task, rollback))
         && !queue.live_tasks().any(|task| is_reloading(task) || is_on_trial(queue.state, task))
 }
 
@@ -347,15 +348,21 @@ fn delivery_failure(state: &State, task: &Task, rotation: &Rotation) -> Option<S
     Some(format!("task {}: file {}: {}", task.name, key.file_target(), record.message))
 }
 
-/// Whether every task was assigned the version `rotation.to`, and no program may still use another version.
-fn all_tasks_switched(queue: &RolloutQueue<'_>, rotation: &Rotation) -> bool {
-    queue.unfinished_tasks().all(|task| {
-        let is_assigned = queue.service.rotated_targets_of_task(task, rotation).all(|target| {
-            let mut files = task.files.iter();
-            files.any(|file| file.target == target && file.secret == rotation.secret && file.version == rotation.to)
-        });
-        is_assigned && !may_use_old_version(queue, task, rotation)
+/// Whether the task was assigned the version `rotation.to`, and its program cannot still use another version.
+fn has_switched(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
+    is_assigned(queue, task, rotation) && !may_use_old_version(queue, task, rotation)
+}
+
+fn is_assigned(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
+    queue.service.rotated_targets_of_task(task, rotation).all(|target| {
+        let mut files = task.files.iter();
+        files.any(|file| file.target == target && file.secret == rotation.secret && file.version == rotation.to)
     })
+}
+
+/// Whether the task does not get the version `rotation.to` until an operator acts, for example resumes an update.
+fn is_held(queue: &RolloutQueue<'_>, task: &Task, rotation: &Rotation) -> bool {
+    task.is_live() && !may_change_now(queue, task) && !is_assigned(queue, task, rotation)
 }
 
 /// Whether every replica of the service has a task, apart from those that will never be restarted.

@@ -232,6 +232,25 @@ fn a_rollback_ends_if_the_previous_version_cannot_be_delivered_either() {
 }
 
 #[test]
+fn a_rollback_ends_although_a_paused_update_holds_a_task_at_a_still_earlier_version() {
+    let mut cluster = web(2, &[("db", OnChange::Restart)], |_| {});
+    let before = cluster.live_ids();
+    cluster.update("web", |spec| spec.run.force = 1);
+    cluster.settle();
+    let replacement = cluster.live_ids().into_iter().find(|id| !before.contains(id));
+    cluster.fail(&replacement.expect("a task is replaced"));
+    cluster.settle_in_time();
+    cluster.rotate("db");
+    cluster.settle_in_time();
+    let id = cluster.rotate("db");
+    cluster.settle_in_time();
+    steer(&mut cluster, &id, RotationSteer::Cancel);
+    cluster.settle_in_time();
+    assert_eq!((cluster.phase(&id), cluster.versions("db")), (RotationPhase::Failed, vec![1, 1]));
+    assert!(rotation(&cluster, &id).message.ends_with("keeps a still earlier version"));
+}
+
+#[test]
 fn a_rollback_does_not_wait_for_a_service_that_pins_the_new_version() {
     let mut cluster = TestCluster::with_web(Programs::Unseen, 2, &[("db", OnChange::Restart)], |_| {});
     let rotation = cluster.rotate("db");
