@@ -15,7 +15,7 @@ use crate::comparison::{Better, System, section, turns};
 use crate::console::rss_mib;
 use crate::etcd::{self, Etcd};
 use crate::keys::FullManager;
-use crate::store::{BYTES, Store, WRITERS, create_all, next_write};
+use crate::store::{BYTES, Detail, Store, WRITERS, create_all, next_write};
 use crate::swarm::Swarm;
 use crate::workloads::{self, Reader, wait};
 use crate::{cluster, machine_limits, ms};
@@ -189,7 +189,7 @@ impl<'a> Race<'a> {
     fn fill(&self) {
         turns(self.rounds(1), Better::Higher, &[], |system, _| {
             let clients = self.clients(system, WRITERS, "fill");
-            let there = self.runtime.block_on(clients[0].list());
+            let there = self.runtime.block_on(clients[0].list(Detail::Names));
             let missing = self.size_of_run.full.saturating_sub(there);
             self.runtime.block_on(create_all(clients, "fill", BYTES, missing.div_ceil(WRITERS)));
             Vec::new()
@@ -231,7 +231,7 @@ impl<'a> Race<'a> {
 
     /// The number of secrets, which is the same in all systems.
     fn stored(&self) -> usize {
-        self.runtime.block_on(self.client(System::Wardroom, self.leader(System::Wardroom) + 1).list())
+        self.runtime.block_on(self.client(System::Wardroom, self.leader(System::Wardroom) + 1).list(Detail::Names))
     }
 
     /// Measures how much the secrets have added to the leader's memory.
@@ -245,13 +245,17 @@ impl<'a> Race<'a> {
     }
 
     fn list(&self) {
-        let row = format!("list all {} secrets, without values", self.stored());
-        turns(self.rounds(self.size_of_run.rounds), Better::Lower, &[row], |system, round| {
-            let client = self.clients(system, 1, &format!("list-{round}")).remove(0);
-            let started = Instant::now();
-            self.runtime.block_on(client.list());
-            vec![in_ms(started.elapsed())]
-        });
+        let [wardroom, swarm, etcd] = self.rounds(self.size_of_run.rounds);
+        let lists = [("names", Detail::Names, [wardroom, 0, etcd]), ("metadata", Detail::Metadata, [wardroom, swarm, 0])];
+        for (what, detail, rounds) in lists {
+            let row = format!("list the {what} of {} secrets", self.stored());
+            turns(rounds, Better::Lower, &[row], |system, round| {
+                let client = self.clients(system, 1, &format!("list-{what}-{round}")).remove(0);
+                let started = Instant::now();
+                self.runtime.block_on(client.list(detail));
+                vec![in_ms(started.elapsed())]
+            });
+        }
     }
 
     /// Measures services. etcd has none.

@@ -9,7 +9,7 @@ use wardroom_api::v1;
 
 use crate::console::{has_all_secrets, quit, report_every_screen, spin};
 use crate::keys::FullManager;
-use crate::store::{BYTES, Store, WRITERS, create_all};
+use crate::store::{BYTES, Detail, Store, WRITERS, create_all};
 use crate::{binary, ms, percentile, row};
 
 const FEW: usize = 1_000;
@@ -42,7 +42,7 @@ const WORK: [(&str, Work); 9] = [
         console(manager, "4", |screen| screen.contains("new-*"))
     }),
     ("open the console: all secrets, for each 1,000", |runtime, manager, _| {
-        let secrets = runtime.block_on(Store::Wardroom(manager.client.clone()).list());
+        let secrets = runtime.block_on(Store::Wardroom(manager.client.clone()).list(Detail::Metadata));
         console(manager, "4", has_all_secrets).mul_f64(1_000.0 / secrets as f64)
     }),
 ];
@@ -120,7 +120,7 @@ fn pages(runtime: &Runtime, manager: &FullManager, after: impl Fn(usize) -> Stri
 
 fn all(runtime: &Runtime, manager: &mut FullManager, _: usize) -> Duration {
     let started = Instant::now();
-    let listed = runtime.block_on(Store::Wardroom(manager.client.clone()).list());
+    let listed = runtime.block_on(Store::Wardroom(manager.client.clone()).list(Detail::Metadata));
     started.elapsed().mul_f64(1_000.0 / listed as f64)
 }
 

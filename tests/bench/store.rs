@@ -21,6 +21,13 @@ pub(crate) const WRITERS: usize = 32;
 /// The pause between two attempts to write while there may be no leader. Earlier attempts continue.
 const ATTEMPTS: Duration = Duration::from_millis(50);
 
+/// What a list says about each secret. etcd always lists names, and Docker Swarm always metadata.
+#[derive(Clone, Copy)]
+pub(crate) enum Detail {
+    Names,
+    Metadata,
+}
+
 /// A client with its own connection.
 #[derive(Clone)]
 pub(crate) enum Store {
@@ -58,10 +65,11 @@ impl Store {
     }
 
     /// Lists all secrets without their values, and returns their number.
-    pub(crate) async fn list(&self) -> usize {
+    pub(crate) async fn list(&self, detail: Detail) -> usize {
         match self {
             Self::Wardroom(client) => {
-                let request = v1::ListRequest { kind: v1::Kind::Secret.into(), ..Default::default() };
+                let names_only = matches!(detail, Detail::Names);
+                let request = v1::ListRequest { kind: v1::Kind::Secret.into(), names_only, ..Default::default() };
                 client.control().list(request).await.unwrap().into_inner().objects.len()
             }
             Self::Swarm(engine) => engine.get("/secrets").await.unwrap().as_array().map_or(0, Vec::len),

@@ -44,11 +44,11 @@ pub(crate) fn list(
     }
 
     let filter = ListFilter::resolve(state, request)?;
-    // Only `add_page` filters by name, so it also serves name filters without a limit. Audit records have no page
+    // Only `add_page` goes by name, so it also serves such requests without a limit. Audit records have no page
     // cursor: the client sets `after_sequence` instead.
-    let filters_by_name = !request.name_prefix.is_empty() || !request.name_parts.is_empty();
-    if (request.limit > 0 || filters_by_name) && request.references.is_empty() && kind != v1::Kind::Audit {
-        add_page(state, member, kind, request, &filter, &mut list)?;
+    let goes_by_name = !request.name_prefix.is_empty() || !request.name_parts.is_empty() || request.names_only;
+    if (request.limit > 0 || goes_by_name) && request.references.is_empty() && kind != v1::Kind::Audit {
+        add_page(state, member, request, &filter, &mut list)?;
         return Ok(list);
     }
 
@@ -87,14 +87,13 @@ fn add_earlier_changes(state: &State, after_sequence: u64, filter: &ListFilter, 
 fn add_page(
     state: &State,
     member: Option<Member<'_>>,
-    kind: v1::Kind,
     request: &v1::ListRequest,
     filter: &ListFilter,
     list: &mut EncodedList,
 ) -> Result<(), Failure> {
     let limit = if request.limit == 0 { usize::MAX } else { usize::try_from(request.limit).unwrap_or(usize::MAX) };
     let names = NameFilter::new(request);
-    let candidates = objects_after(state, kind, &request.after, &names)?;
+    let candidates = objects_after(state, request, &names)?;
     let mut objects = candidates.filter(|object| filter.matches(state, object));
 
     let mut last_object = None;
@@ -111,18 +110,22 @@ fn add_page(
     Ok(())
 }
 
-/// Returns the objects of one kind that follow the page cursor, in page order. `names` is ignored for kinds without
+/// Returns the requested objects that follow the page cursor, in page order. `names` is ignored for kinds without
 /// names.
 fn objects_after<'a>(
     state: &'a State,
-    kind: v1::Kind,
-    cursor: &str,
+    request: &v1::ListRequest,
     names: &'a NameFilter,
 ) -> Result<Box<dyn Iterator<Item = v1::Object> + 'a>, Failure> {
+    let (kind, cursor) = (request.kind(), request.after.as_str());
     Ok(match kind {
         v1::Kind::Secret => {
             let secrets = state.secrets_by_name(&names.prefix, cursor).filter(|secret| names.matches(&secret.name));
-            Box::new(secrets.map(|secret| wire::secret_to_proto(state, secret)))
+            if request.names_only {
+                Box::new(secrets.map(wire::secret_name_to_proto))
+            } else {
+                Box::new(secrets.map(|secret| wire::secret_to_proto(state, secret)))
+            }
         }
         v1::Kind::Service => {
             let services =
@@ -353,6 +356,15 @@ mod tests {
 
     fn list_request(kind: v1::Kind) -> v1::ListRequest {
         v1::ListRequest { kind: kind.into(), ..Default::default() }
+    }
+
+    #[test]
+    fn a_list_of_names_has_no_versions() {
+        let cluster = cluster();
+        let request = v1::ListRequest { names_only: true, ..list_request(v1::Kind::Secret) };
+        assert_eq!(names(&cluster, &request).unwrap(), ["alpha", "beta"]);
+        let first = list(&cluster.state, &request, cluster.now_ms).unwrap().objects.remove(0);
+        assert!(matches!(first.kind, Some(Body::Secret(secret)) if secret.versions.is_empty() && !secret.id.is_empty()));
     }
 
     #[test]

@@ -72,6 +72,12 @@ fn retire_hook_to_proto(state: &State, id: &SecretId) -> Option<v1::RetireHook> 
     Some(v1::RetireHook { name: hook.name.clone(), pending: pending.collect() })
 }
 
+/// Converts only what identifies a secret, for a list that shows nothing else.
+pub(crate) fn secret_name_to_proto(secret: &Secret) -> v1::Object {
+    let (id, name) = (secret.id.as_str().to_owned(), secret.name.as_str().to_owned());
+    v1::Secret { id, name, labels: secret.labels.clone(), ..Default::default() }.into()
+}
+
 /// Converts only what the secret itself stores. Expiry dates, credentials, hours and the retire hook stay empty,
 /// because the state keeps them elsewhere.
 pub(crate) fn secret_basics_to_proto(secret: &Secret) -> v1::Secret {

@@ -198,7 +198,9 @@ pub async fn list(list: &List, session: &mut Session) -> Result<(), Report> {
     };
 
     let name_parts = filters.values("name").map(str::to_owned).collect();
-    let mut pages = Pages::new(v1::ListRequest { kind: Kind::Secret.into(), name_parts, ..Default::default() });
+    let names_only = list.quiet && !filters.has("state");
+    let request = v1::ListRequest { kind: Kind::Secret.into(), name_parts, names_only, ..Default::default() };
+    let mut pages = Pages::new(request);
     let mut printed = PrintedPages::default();
     let capabilities = session.target.capabilities();
     while let Some(page) = pages.next(session).await? {
