@@ -246,7 +246,8 @@ impl<'a> Race<'a> {
 
     fn list(&self) {
         let [wardroom, swarm, etcd] = self.rounds(self.size_of_run.rounds);
-        let lists = [("names", Detail::Names, [wardroom, 0, etcd]), ("metadata", Detail::Metadata, [wardroom, swarm, 0])];
+        let lists =
+            [("names", Detail::Names, [wardroom, 0, etcd]), ("metadata", Detail::Metadata, [wardroom, swarm, 0])];
         for (what, detail, rounds) in lists {
             let row = format!("list the {what} of {} secrets", self.stored());
             turns(rounds, Better::Lower, &[row], |system, round| {

@@ -14,8 +14,9 @@ use super::{Canvas, map};
 use crate::model::records::OlderRecords;
 use crate::model::{ListId, Model};
 use crate::rows::lists::secrets::leak::{
-    StepRow, exposure_period, is_secret_loaded, selected_step, shows_revocation_result, step_rows, step_to_fix,
+    StepRow, is_secret_loaded, selected_step, shows_revocation_result, step_rows, step_to_fix,
 };
+use crate::rows::lists::secrets::leak_holders::exposure_period;
 use crate::rows::selection;
 use crate::theme::{Tone, symbol};
 use crate::widgets::{Text, bad, dim, good, key, plain, to_u16, warning, wrap};

@@ -364,7 +364,9 @@ mod tests {
         let request = v1::ListRequest { names_only: true, ..list_request(v1::Kind::Secret) };
         assert_eq!(names(&cluster, &request).unwrap(), ["alpha", "beta"]);
         let first = list(&cluster.state, &request, cluster.now_ms).unwrap().objects.remove(0);
-        assert!(matches!(first.kind, Some(Body::Secret(secret)) if secret.versions.is_empty() && !secret.id.is_empty()));
+        assert!(
+            matches!(first.kind, Some(Body::Secret(secret)) if secret.versions.is_empty() && !secret.id.is_empty())
+        );
     }
 
     #[test]

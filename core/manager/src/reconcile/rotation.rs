@@ -297,7 +297,8 @@ fn next_rollback_phase(state: &State, rotation: &Rotation, queues: &[RolloutQueu
     if state.rotation_progress(&rollback).iter().all(|counts| counts.verified == counts.tasks) {
         return (RotationPhase::RolledBack, rotation.message.clone());
     }
-    if let Some(task) = queues.iter().find_map(|queue| queue.live_tasks().find(|task| is_held(queue, task, &rollback))) {
+    if let Some(task) = queues.iter().find_map(|queue| queue.live_tasks().find(|task| is_held(queue, task, &rollback)))
+    {
         let cause = format!("task {} cannot be replaced now, and keeps a still earlier version", task.name);
         return (RotationPhase::Failed, format!("{}; {cause}", rotation.message));
     }

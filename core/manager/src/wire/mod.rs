@@ -46,7 +46,8 @@ pub(crate) use run_spec::{
     setting_that_leaves_container,
 };
 pub(crate) use secrets::{
-    file_record_to_proto, rotation_to_proto, secret_basics_to_proto, secret_name_to_proto, secret_to_proto, template_driver, version_named,
+    file_record_to_proto, rotation_to_proto, secret_basics_to_proto, secret_name_to_proto, secret_to_proto,
+    template_driver, version_named,
 };
 pub(crate) use services::{secret_file_to_proto, service_to_proto, spec_to_proto, task_to_proto};
 pub(crate) use swarm_copies::assigned_swarm_values;

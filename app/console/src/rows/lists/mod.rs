@@ -28,6 +28,7 @@ pub mod monitoring {
 pub mod secrets {
     pub mod due;
     pub mod leak;
+    pub mod leak_holders;
     pub mod prefixes;
     pub mod reader_summary;
     pub mod readers;
@@ -93,7 +94,7 @@ registry! {
     Versions => secrets::versions::VERSIONS,
     Readers => secrets::readers::READERS,
     LeakSteps => secrets::leak::STEPS,
-    LeakHolders => secrets::leak::HOLDERS,
+    LeakHolders => secrets::leak_holders::HOLDERS,
     RotationTasks => secrets::rotation::TASKS,
     Services => services::service::SERVICES,
     ServiceTasks => services::service::TASKS,
