@@ -12,6 +12,26 @@ use crate::command::Command;
 
 const FILE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../assets/commands.md");
 
+/// Pages of the manual, each with the commands that it documents although it is not the page of their noun.
+const OTHER_PAGES: &[(&str, &[&str])] = &[
+    ("certificates", &["source ca"]),
+    ("ci", &["build"]),
+    ("cluster", &["daemon"]),
+    ("console", &["settings"]),
+    ("databases", &["source test"]),
+    ("install", &["doctor"]),
+    ("keys", &["swarm lock", "swarm unlock", "swarm unlock-key", "swarm dek"]),
+    ("leaks", &["scan", "secret exposure", "secret write-off"]),
+    ("lessons", &["demo", "demo fault", "demo slow", "learn"]),
+    ("monitoring", &["status", "metrics"]),
+    ("programs", &["run", "render"]),
+    ("rotations", &["secret rotate", "secret rollback", "secret versions"]),
+    ("secrets", &["why"]),
+    ("security", &["audit verify"]),
+    ("sync", &["context import"]),
+    ("teams", &["secret access"]),
+];
+
 const INTRODUCTION: &str = "\
 # Command reference
 
@@ -76,8 +96,8 @@ fn write_command(text: &mut String, command: &Command, definition: &clap::Comman
     if !command.key.is_empty() {
         facts.push(format!("- Console keys: `{}`", command.key));
     }
-    if let Some(noun) = NOUNS.iter().find(|help| help.noun == command.noun) {
-        facts.push(format!("- Manual: [{0}](manual/{0}.md)", noun.page));
+    if let Some(page) = manual_page(command) {
+        facts.push(format!("- Manual: [{page}](manual/{page}.md)"));
     }
     if !facts.is_empty() {
         writeln!(text, "\n{}", facts.join("\n")).unwrap();
@@ -91,6 +111,14 @@ fn write_command(text: &mut String, command: &Command, definition: &clap::Comman
     }
     for heading in headings {
         write_table(text, heading, &arguments_under(definition, heading));
+    }
+}
+
+fn manual_page(command: &Command) -> Option<&'static str> {
+    let path = command.path();
+    match OTHER_PAGES.iter().find(|(_, paths)| paths.contains(&path.as_str())) {
+        Some((page, _)) => Some(*page),
+        None => NOUNS.iter().find(|help| help.noun == command.noun).map(|help| help.page),
     }
 }
 

@@ -81,10 +81,10 @@ pub const NOUNS: &[NounHelp] = &[
     NounHelp { noun: "node", about: "Manage the machines in the cluster", page: "cluster" },
     NounHelp { noun: "operator", about: "Manage the people and programs that can access the cluster", page: "teams" },
     NounHelp { noun: "team", about: "Manage teams, which isolate secrets and services", page: "teams" },
-    NounHelp { noun: "context", about: "Save connections to clusters, and switch between them", page: "cluster" },
+    NounHelp { noun: "context", about: "Save connections to clusters, and switch between them", page: "scripting" },
     NounHelp { noun: "backup", about: "Create, schedule, verify and restore backups", page: "backups" },
     NounHelp { noun: "raft", about: "Show the Raft status of the managers", page: "cluster" },
-    NounHelp { noun: "audit", about: "List, verify and forward the records of who did what", page: "security" },
+    NounHelp { noun: "audit", about: "List, verify and forward the records of who did what", page: "monitoring" },
     NounHelp {
         noun: "alert",
         about: "Send alerts about problems to Slack, Alertmanager or a webhook",
