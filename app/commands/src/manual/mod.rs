@@ -32,7 +32,7 @@ pages! {
     "Docker": "docker", "sync", "docker-api";
     "Operation": "cluster", "teams", "keys", "backups", "monitoring", "upgrade", "recovery";
     "Training": "lessons", "lesson-format";
-    "Reference": "scripting", "limits", "security", "scope";
+    "Reference": "scripting", "limits", "security", "known-issues", "scope";
 }
 
 /// Page names that earlier releases print in their messages, each with the page that now answers for it.
