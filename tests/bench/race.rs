@@ -12,7 +12,7 @@ use wardroom_api::Client;
 use wardroom_ca::NodeTls;
 
 use crate::comparison::{Better, System, section, turns};
-use crate::console::rss_mib;
+use crate::console::{memory_mib, rss_mib};
 use crate::etcd::{self, Etcd};
 use crate::keys::FullManager;
 use crate::store::{BYTES, Detail, Store, WRITERS, create_all, next_write};
@@ -196,8 +196,8 @@ impl<'a> Race<'a> {
         });
     }
 
-    /// The leader's memory and disk in MiB.
-    fn size(&self, system: System) -> [f64; 2] {
+    /// The leader's memory, the part of it that is not mapped from files such as the program, and its disk, in MiB.
+    fn size(&self, system: System) -> [f64; 3] {
         let leader = self.leader(system);
         let (process, data) = match system {
             System::Wardroom => (self.daemons[leader].pid(), self.daemons[leader].state_dir.clone()),
@@ -214,12 +214,12 @@ impl<'a> Race<'a> {
             }
             since.elapsed() > STABLE
         });
-        [last, disk_mib(&data)]
+        [last, memory_mib(process, "RssAnon"), disk_mib(&data)]
     }
 
     /// Prints the sizes, and returns the memory of each system.
     fn sizes(&self, when: &str) -> [f64; 3] {
-        let rows = ["memory", "disk"].map(|what| format!("{what} {when}, MiB"));
+        let rows = ["memory", "anonymous memory", "disk"].map(|what| format!("{what} {when}, MiB"));
         let mut memory = [0.0; 3];
         turns(self.rounds(1), Better::Lower, &rows, |system, _| {
             let sizes = self.size(system);
