@@ -14,17 +14,15 @@ const RELATIONS: [&str; 5] = ["RequiredBy", "RequisiteOf", "BoundBy", "ConsistsO
 
 /// The direct and indirect dependents of `unit`, by name.
 async fn of(unit: &str) -> BTreeMap<String, UnitState> {
-    let names = |state: &UnitState| RELATIONS.map(|relation| state.get(relation)).join(" ");
+    let names = |state: &UnitState| Vec::from_iter(RELATIONS.iter().flat_map(|relation| state.units(relation)));
     let mut found = BTreeMap::new();
-    let mut to_visit = Vec::from_iter(UnitState::of(unit).await.as_ref().map(names));
-    while let Some(list) = to_visit.pop() {
-        for name in list.split_whitespace() {
-            if !found.contains_key(name)
-                && let Some(state) = UnitState::of(name).await
-            {
-                to_visit.push(names(&state));
-                found.insert(name.to_owned(), state);
-            }
+    let mut to_visit = UnitState::of(unit).await.as_ref().map_or_default(names);
+    while let Some(name) = to_visit.pop() {
+        if !found.contains_key(&name)
+            && let Some(state) = UnitState::of(&name).await
+        {
+            to_visit.extend(names(&state));
+            found.insert(name, state);
         }
     }
     found
@@ -51,9 +49,9 @@ pub(super) async fn note_running(job: &Job, unit: &str, stopped: &StoppedUnits) 
 /// Stops a unit together with its sockets, which would start it again with each request.
 pub(super) async fn stop_with_sockets(job: &Job, unit: &str, stopped: &StoppedUnits) -> Result<(), ReloadError> {
     for socket in UnitState::of(unit).await.iter().flat_map(UnitState::sockets) {
-        if UnitState::of(socket).await.is_some_and(|state| state.is_up()) {
-            stopped.add_dependent(job, unit, socket);
-            unit::stop(socket, job).await?;
+        if UnitState::of(&socket).await.is_some_and(|state| state.is_up()) {
+            stopped.add_dependent(job, unit, &socket);
+            unit::stop(&socket, job).await?;
         }
     }
     unit::stop(unit, job).await

@@ -57,11 +57,11 @@ pub(super) async fn reload_systemd(job: &Job) -> Result<(), ReloadError> {
 /// The services that depend directly on the files.
 async fn bound_units(job: &Job) -> BTreeSet<String> {
     let Some(state) = UnitState::of(&dependents::files_unit(job)).await else { return BTreeSet::new() };
-    ["BoundBy", "RequiredBy"].into_iter().flat_map(|relation| services(state.get(relation))).collect()
+    ["BoundBy", "RequiredBy"].into_iter().flat_map(|relation| services(&state, relation)).collect()
 }
 
-fn services(list: &str) -> impl Iterator<Item = String> {
-    list.split_whitespace().filter(|name| name.ends_with(".service")).map(str::to_owned)
+fn services(state: &UnitState, property: &str) -> impl Iterator<Item = String> {
+    state.units(property).filter(|name| name.ends_with(".service"))
 }
 
 /// The full names of the units whose programs use the files.
@@ -73,7 +73,7 @@ async fn units(job: &Job) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for unit in hook_units(job) {
         if let Some(state) = UnitState::of(unit).await {
-            names.extend(services(state.get(if state.get("Id").ends_with(".target") { "ConsistsOf" } else { "Id" })));
+            names.extend(services(&state, if state.get("Id").ends_with(".target") { "ConsistsOf" } else { "Id" }));
         }
     }
     names

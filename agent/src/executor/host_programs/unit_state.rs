@@ -50,6 +50,11 @@ impl UnitState {
         self.0.lines().find_map(|line| line.strip_prefix(property)?.strip_prefix('=')).unwrap_or_default()
     }
 
+    /// The units that a property lists. `systemctl` quotes a name with an escape, such as `\x2d`, as for a shell.
+    pub(super) fn units(&self, property: &str) -> impl Iterator<Item = String> + use<'_> {
+        self.get(property).split_whitespace().map(|name| name.trim_matches('"').replace(r"\\", r"\"))
+    }
+
     fn number(&self, property: &str) -> u32 {
         self.get(property).parse().unwrap_or(0)
     }
@@ -94,16 +99,16 @@ impl UnitState {
     }
 
     /// The sockets that start the unit.
-    pub(super) fn sockets(&self) -> impl Iterator<Item = &str> {
-        self.get("TriggeredBy").split_whitespace().filter(|name| name.ends_with(".socket"))
+    pub(super) fn sockets(&self) -> impl Iterator<Item = String> {
+        self.units("TriggeredBy").filter(|name| name.ends_with(".socket"))
     }
 
     /// A socket fails when its unit keeps failing. The unit then runs without it, and gets no requests.
     pub(super) async fn failed_sockets(&self) -> Vec<String> {
         let mut failed = Vec::new();
         for socket in self.sockets() {
-            if Self::of(socket).await.is_some_and(|state| state.get("ActiveState") == "failed") {
-                failed.push(socket.to_owned());
+            if Self::of(&socket).await.is_some_and(|state| state.get("ActiveState") == "failed") {
+                failed.push(socket);
             }
         }
         failed
@@ -162,10 +167,10 @@ impl UnitState {
             return Some(Phase::Failed("has exited by itself".to_owned()));
         }
         // A requested stop takes the units down in the opposite order.
-        let is_earlier = |name: &&str| self.get("After").split_whitespace().any(|other| other == *name);
-        let needed = self.get("BindsTo").split_whitespace().filter(|name| !name.starts_with("wardroom-files@"));
+        let is_earlier = |name: &String| self.units("After").any(|other| other == *name);
+        let needed = self.units("BindsTo").filter(|name| !name.starts_with("wardroom-files@"));
         for name in needed.filter(is_earlier) {
-            if Self::of(name).await?.was_down_at(self.time("ActiveExitTimestampMonotonic")) {
+            if Self::of(&name).await?.was_down_at(self.time("ActiveExitTimestampMonotonic")) {
                 return Some(Phase::Failed(format!("has stopped, because {name} has ended")));
             }
         }
@@ -178,12 +183,18 @@ impl UnitState {
         left < time && (entered < left || entered > time)
     }
 
+    /// Whether only a requested stop can leave the unit inactive.
+    fn always_restarts(&self) -> bool {
+        let exceptions = ["ExecCondition", "RestartPreventExitStatus"];
+        self.get("Restart") == "always" && exceptions.iter().all(|property| self.get(property).is_empty())
+    }
+
     fn shows_requested_stop(&self) -> bool {
         let time = |event: &str| self.time(&format!("{event}TimestampMonotonic"));
         let stopped_first = time("ExecMainStart") < time("ActiveExit")
             && (time("ActiveExit") < time("ExecMainExit") || self.number("MainPID") != 0);
         match self.get("ActiveState") {
-            "inactive" => stopped_first || self.get("Restart") == "always",
+            "inactive" => stopped_first || self.always_restarts(),
             "deactivating" | "failed" => {
                 stopped_first && matches!(self.get("Result"), "success" | "exit-code" | "timeout")
             }
@@ -214,5 +225,25 @@ impl UnitState {
     pub(super) fn sample(&self) -> Sample {
         let (pid, restarts) = (self.number("MainPID"), self.number("NRestarts"));
         Sample { phase: self.phase(), pid, restarts, run: self.get("InvocationID").to_owned(), ..Sample::default() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_list_of_units_is_unquoted() {
+        let state = UnitState(r#"RequiredBy=work@mail.service "work@high\\x2dprio.service""#.to_owned());
+        assert_eq!(Vec::from_iter(state.units("RequiredBy")), ["work@mail.service", r"work@high\x2dprio.service"]);
+    }
+
+    #[test]
+    fn a_unit_that_may_stay_down_by_itself_was_not_stopped_on_request() {
+        let is_requested =
+            |more| UnitState(format!("ActiveState=inactive\nRestart=always\n{more}")).shows_requested_stop();
+        assert!(is_requested("RestartPreventExitStatus="));
+        assert!(!is_requested("RestartPreventExitStatus=78"));
+        assert!(!is_requested("ExecCondition={ path=/bin/grep ; argv[]=/bin/grep -q good key }"));
     }
 }
