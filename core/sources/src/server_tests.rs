@@ -314,6 +314,44 @@ async fn lists_are_read_to_their_last_page() {
 }
 
 #[tokio::test]
+async fn a_directory_named_data_is_listed_with_the_path_that_reads_it() {
+    let directories = &[
+        TOKEN_LOOKUP,
+        ("mounts/kv", 200, r#"{"data":{"path":"kv/","options":{"version":"2"}}}"#),
+        ("LIST /v1/kv/metadata/ ", 200, r#"{"data":{"keys":["db","data/"]}}"#),
+        ("LIST /v1/kv/metadata/data/ ", 200, r#"{"data":{"keys":["db"]}}"#),
+    ];
+    let paths = list_from_server(Kind::Vault, TOKEN, "kv", directories).await;
+    assert_eq!(paths, Ok(vec!["kv/db".into(), "kv/data/data/db".into()]));
+}
+
+#[tokio::test]
+async fn a_list_logs_in_again_if_the_cached_token_was_revoked() {
+    const LOG_IN: Exchange = ("approle/login", 200, r#"{"auth":{"client_token":"t","lease_duration":3600}}"#);
+    const MOUNT: Exchange = ("mounts", 403, FORBIDDEN);
+    const KEYS: Exchange = ("LIST", 200, r#"{"data":{"keys":["db"]}}"#);
+    let exchanges =
+        &[LOG_IN, MOUNT, KEYS, MOUNT, ("LIST", 403, FORBIDDEN), ("lookup-self", 403, FORBIDDEN), LOG_IN, MOUNT, KEYS];
+    let (definition, server) = start_server(Kind::Vault, &[(Key::RoleId, "r"), (Key::SecretId, "s")], exchanges).await;
+    let sources = Sources::default();
+    for _ in 0..2 {
+        assert_eq!(sources.list(&definition, "kv").await.unwrap(), ["kv/db"]);
+    }
+    server.await.unwrap();
+}
+
+#[tokio::test]
+async fn the_value_of_a_static_role_has_no_countdown() {
+    let exchanges = &[
+        TOKEN_LOOKUP,
+        ("mounts/db/static-creds/app", 200, r#"{"data":{"path":"db/","type":"database","options":null}}"#),
+        ("GET /v1/db/static-creds/app ", 200, r#"{"data":{"password":"x","ttl":86390,"username":"app"}}"#),
+    ];
+    let value = read_from_server(Kind::Vault, TOKEN, "db/static-creds/app", exchanges).await;
+    assert_eq!(value, Ok(r#"{"password":"x","username":"app"}"#.into()));
+}
+
+#[tokio::test]
 async fn the_role_of_a_machine_can_log_in() {
     let settings = &[(Key::Region, "eu-west-1"), (Key::Role, "instance"), (Key::RoleEndpoint, "")];
     let aws = &[
@@ -342,10 +380,18 @@ async fn a_token_that_expires_soon_is_reported() {
         ("mounts", 403, FORBIDDEN),
         ("GET", 200, r#"{"data":{"data":{"pw":"x"},"metadata":{}}}"#),
     ];
-    let (definition, server) = start_server(Kind::Vault, TOKEN, ending).await;
-    let found = Sources::default().read(&definition, "kv/app#pw").await.unwrap();
-    server.await.unwrap();
-    assert!(found.warnings.contains("cannot be renewed"), "{}", found.warnings);
+    let limited = &[
+        ("lookup-self", 200, r#"{"data":{"ttl":9,"renewable":true,"creation_time":1700000000,"explicit_max_ttl":99}}"#),
+        ("renew-self", 200, r#"{"auth":{"client_token":"t0ken","lease_duration":60}}"#),
+        ("mounts", 403, FORBIDDEN),
+        ("GET", 200, r#"{"data":{"data":{"pw":"x"},"metadata":{}}}"#),
+    ];
+    for exchanges in [ending, limited] {
+        let (definition, server) = start_server(Kind::Vault, TOKEN, exchanges).await;
+        let found = Sources::default().read(&definition, "kv/app#pw").await.unwrap();
+        server.await.unwrap();
+        assert!(found.warnings.contains("cannot be renewed"), "{}", found.warnings);
+    }
 }
 
 #[tokio::test]

@@ -1,6 +1,7 @@
 //! Reads secrets from Vault or OpenBao. A source logs in with a token, an AppRole or a client certificate. Both
 //! versions of the KV store are supported.
 
+use std::collections::BTreeMap;
 use std::io::ErrorKind;
 use std::time::Duration;
 
@@ -101,6 +102,17 @@ impl Store<'_> {
         format!("{mount_path}/{section}/{path_in_store}")
     }
 
+    /// Returns the path of an entry below `prefix`. If the entry is in a top-level directory that is itself named
+    /// `data`, that is the API's path, because the short one would mean the entry outside of that directory.
+    fn listed_path(&self, prefix: &str, entry: &str) -> String {
+        let (mount_path, path) = (self.mount_path, format!("{prefix}/{entry}"));
+        let data_path = format!("{mount_path}/data/");
+        if self.is_versioned() && path.starts_with(&data_path) && !prefix.starts_with(&data_path) {
+            return format!("{mount_path}/data{}", &path[mount_path.len()..]);
+        }
+        path
+    }
+
     /// Returns advice to append to an error message, which suggests `--kv 1`. It is empty if Vault's KV version is
     /// known.
     fn kv_version_hint(&self) -> &'static str {
@@ -135,6 +147,12 @@ struct TokenInfo {
     creation_ttl: u64,
     #[serde(default)]
     renewable: bool,
+    /// In Unix seconds.
+    #[serde(default)]
+    creation_time: i64,
+    /// The lifetime in seconds that no renewal extends, or 0.
+    #[serde(default)]
+    explicit_max_ttl: i64,
 }
 
 /// How long a token stays valid.
@@ -146,21 +164,28 @@ struct TokenLifetime {
 }
 
 /// Reads the secret at `path`, or one field of it. If `request.is_credentials_test` is set, only checks the login.
-///
-/// If the read is denied and used a cached token that may no longer be valid, this logs in again and reads once more.
 pub(crate) async fn read(
     request: &SourceRequest<'_>,
     path: &str,
     field: Option<&str>,
 ) -> Result<SecretBytes, SourceError> {
-    let is_token_cached = request.token_cache.get(request.definition).is_some();
-    let token = log_in(request).await?;
     if request.is_credentials_test {
+        log_in(request).await?;
         check_secret_id_is_reusable(request).await?;
         return Ok(SecretBytes::default());
     }
+    with_token(request, |token| async move { read_value(request, &token, path, field).await }).await
+}
 
-    let denial = match read_value(request, &token, path, field).await {
+/// Makes a call with the source's token. If the call is denied and used a cached token that may no longer be valid,
+/// logs in again and calls once more.
+async fn with_token<T, F>(request: &SourceRequest<'_>, call: impl Fn(Token) -> F) -> Result<T, SourceError>
+where
+    F: Future<Output = Result<T, SourceError>>,
+{
+    let is_token_cached = request.token_cache.get(request.definition).is_some();
+    let token = log_in(request).await?;
+    let denial = match call(token.clone()).await {
         Err(error) if is_token_cached && error.kind == ErrorKind::PermissionDenied => error,
         result => return result,
     };
@@ -171,10 +196,9 @@ pub(crate) async fn read(
         return Err(denial);
     }
 
-    // The cached token may have been revoked, so the read is repeated after a new login.
+    // The cached token may have been revoked or used up.
     request.token_cache.remove(request.definition);
-    let new_token = log_in(request).await?;
-    read_value(request, &new_token, path, field).await
+    call(log_in(request).await?).await
 }
 
 /// Checks that a source with an AppRole can log in more than once, by logging in a second time.
@@ -229,6 +253,12 @@ async fn read_value(
             let value = secret.data.ok_or_else(|| deleted_error(&api_path, &secret.metadata))?;
             pick_field(value.get(), field)
         }
+        200 if is_static_role(path) && field.is_none() => {
+            // This countdown would make every read a new value.
+            let mut fields: BTreeMap<String, Box<RawValue>> = parse_data(&response)?;
+            fields.remove("ttl");
+            Ok(SecretBytes::new(serde_json::to_vec(&fields).map_err(|error| error.to_string())?))
+        }
         200 => {
             let value: Box<RawValue> = parse_data(&response)?;
             pick_field(value.get(), field)
@@ -254,19 +284,22 @@ async fn read_value(
 /// Lists the paths in the directory `prefix` and in all its subdirectories. Stops once it has found more than
 /// [`LISTED_MAX`] paths, or has that many directories left to visit.
 pub(crate) async fn list(request: &SourceRequest<'_>, prefix: &str) -> Result<Vec<String>, SourceError> {
-    let token = log_in(request).await?;
-    let prefix = prefix.trim_matches('/');
-    let api_prefix = find_store(request, &token, prefix).await?.api_path(prefix, "metadata");
+    with_token(request, |token| async move { list_paths(request, &token, prefix.trim_matches('/')).await }).await
+}
+
+async fn list_paths(request: &SourceRequest<'_>, token: &Token, prefix: &str) -> Result<Vec<String>, SourceError> {
+    let store = find_store(request, token, prefix).await?;
+    let api_prefix = store.api_path(prefix, "metadata");
 
     let mut pending_directories = vec![String::new()];
     let mut paths = Vec::new();
     while let Some(directory) = pending_directories.pop() {
         let api_path = format!("{}/{directory}", api_prefix.trim_end_matches('/'));
-        for name in list_directory(request, &token, &api_path).await? {
+        for name in list_directory(request, token, &api_path).await? {
             if name.ends_with('/') {
                 pending_directories.push(format!("{directory}{name}"));
             } else {
-                paths.push(format!("{prefix}/{directory}{name}"));
+                paths.push(store.listed_path(prefix, &format!("{directory}{name}")));
             }
         }
         if paths.len() > LISTED_MAX || pending_directories.len() > LISTED_MAX {
@@ -336,9 +369,7 @@ async fn look_up_mount(request: &SourceRequest<'_>, token: &Token, path: &str) -
 fn check_has_stable_values(mount: &Mount, path: &str) -> Result<(), SourceError> {
     // The kind is empty if Vault has not stated one.
     let is_kv_store = matches!(mount.kind.as_str(), "" | "kv" | "generic" | "cubbyhole");
-    // The credentials of a static role stay the same until Vault rotates them.
-    let is_static_role = path.split('/').any(|segment| matches!(segment, "static-creds" | "static-cred"));
-    if is_kv_store || is_static_role {
+    if is_kv_store || is_static_role(path) {
         return Ok(());
     }
     Err(format!(
@@ -348,6 +379,11 @@ fn check_has_stable_values(mount: &Mount, path: &str) -> Result<(), SourceError>
         sanitize(&mount.kind)
     )
     .into())
+}
+
+/// The credentials of a static role stay the same until Vault rotates them.
+fn is_static_role(path: &str) -> bool {
+    path.split('/').any(|segment| matches!(segment, "static-creds" | "static-cred"))
 }
 
 /// Returns the cached token of the source. If there is none, gets a token with the source's credentials and caches it.
@@ -443,7 +479,13 @@ async fn renew_if_allowed(
         }
     }
 
-    let expires_at = if will_expire { Timestamp::now().checked_add(remaining).ok() } else { None };
+    let expires_at = if will_expire {
+        Timestamp::now().checked_add(remaining).ok()
+    } else if info.explicit_max_ttl > 0 {
+        Timestamp::from_second(info.creation_time.saturating_add(info.explicit_max_ttl)).ok()
+    } else {
+        None
+    };
     Ok(TokenLifetime { remaining, expires_at })
 }
 

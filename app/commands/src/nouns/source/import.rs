@@ -113,12 +113,17 @@ pub async fn run(import: &SourceImport, session: &mut Session) -> Result<(), Rep
     Ok(())
 }
 
-/// Returns the `SOURCE:PATH` of each entry under `from`. If there are none, returns `from` itself, if it has a value.
+/// Returns the `SOURCE:PATH` of each entry at or under `from`.
 async fn list_locations(from: &str, session: &Session) -> Result<Vec<String>, Report> {
     let request = v1::TestSourceRequest { list: true, ..test_request(from) };
     let mut locations = test_on_manager(request, session).await?.locations;
-    if locations.is_empty() {
-        locations.push(location_of_single_value(from, session).await?);
+    // A final slash asks only for the entries below the path.
+    if locations.is_empty() || !from.ends_with('/') {
+        match location_of_single_value(from, session).await {
+            Ok(location) if !locations.contains(&location) => locations.push(location),
+            Err(report) if locations.is_empty() => return Err(report),
+            _ => {}
+        }
     }
     if locations.len() > VALUES_MAX {
         return Err(Report::failure(format!("there are more than {VALUES_MAX} values under {}", sanitize(from)))
