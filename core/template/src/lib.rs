@@ -57,6 +57,12 @@ impl LimitedTemplate {
         Ok(Self { template, budget: budget.clone() })
     }
 
+    /// Makes functions such as `print` and `urlquery` fail for a missing or null field, instead of writing `<nil>`.
+    #[must_use]
+    pub fn refusing_missing_values(self) -> Self {
+        Self { template: printf::refuse_missing_values(self.template, &self.budget), ..self }
+    }
+
     /// Expands the template into `output`. Binary values are still escaped there, and [`binary::decode`] restores them.
     pub fn execute(&self, data: &Value, output: &mut dyn fmt::Write) -> Result<(), TemplateError> {
         let mut writer = ChargingWriter { output, budget: &self.budget, budget_error: None };

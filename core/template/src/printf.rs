@@ -1,5 +1,5 @@
-//! Checks the size of `printf`'s result before gotmpl computes it. Widths and repeated arguments (`%[1]s`) can make it
-//! thousands of times as large as its arguments.
+//! Guards Go's functions that format values. It checks the size of `printf`'s result before gotmpl computes it, because
+//! widths and repeated arguments (`%[1]s`) can make that thousands of times as large as the arguments.
 
 use std::collections::BTreeMap;
 
@@ -22,19 +22,35 @@ const CALL_STEPS: usize = 4;
 /// Replaces a template's `printf` with a version that first checks the budget, and then calls the original.
 pub(super) fn register_limited_printf(template: Template, budget: &Budget) -> Template {
     let budget = budget.clone();
-    template.func(PRINTF, move |args| {
-        let Some((Value::String(format), values)) = args.split_first() else {
-            return Err(TemplateError::Exec("printf requires a quoted format, followed by its values".to_owned()));
-        };
-        check_and_charge(format, values, &budget)?;
-        let text = call_builtin_printf(args)?;
-        // Go writes its complaints into the result, as in `%!d(string=VALUE)`, where nobody would notice them.
-        if text.contains("%!") && !args.iter().any(|argument| argument.to_string().contains("%!")) {
-            let problem = "printf has a missing value, or one that does not fit its format; use %s for text";
-            return Err(TemplateError::Exec(problem.to_owned()));
-        }
-        Ok(text.into())
-    })
+    template.func(PRINTF, move |args| limited_printf(args, &budget))
+}
+
+/// Replaces Go's functions that turn any value into text with versions that refuse a missing or null one.
+pub(super) fn refuse_missing_values(mut template: Template, budget: &Budget) -> Template {
+    for function in ["print", "println", PRINTF, "html", "js", "urlquery"] {
+        let budget = budget.clone();
+        template = template.func(function, move |args| {
+            if args.iter().any(|value| matches!(value, Value::Nil)) {
+                return Err(TemplateError::Exec(format!("{function}: a field has no value")));
+            }
+            if function == PRINTF { limited_printf(args, &budget) } else { Ok(call_builtin(function, args)?.into()) }
+        });
+    }
+    template
+}
+
+fn limited_printf(args: &[Value], budget: &Budget) -> Result<Value, TemplateError> {
+    let Some((Value::String(format), values)) = args.split_first() else {
+        return Err(TemplateError::Exec("printf requires a quoted format, followed by its values".to_owned()));
+    };
+    check_and_charge(format, values, budget)?;
+    let text = call_builtin(PRINTF, args)?;
+    // Go writes its complaints into the result, as in `%!d(string=VALUE)`, where nobody would notice them.
+    if text.contains("%!") && !args.iter().any(|argument| argument.to_string().contains("%!")) {
+        let problem = "printf has a missing value, or one that does not fit its format; use %s for text";
+        return Err(TemplateError::Exec(problem.to_owned()));
+    }
+    Ok(text.into())
 }
 
 /// Charges the budget for the steps of a `printf` call and for the padding that its widths can add.
@@ -94,9 +110,9 @@ fn width_bound(verb: &str, largest_integer: usize) -> usize {
     bound
 }
 
-/// Calls gotmpl's own `printf`. Only a template can call it, so this executes `{{printf .0 .1 ...}}` with the arguments
-/// as the fields of its data.
-fn call_builtin_printf(args: &[Value]) -> Result<String, TemplateError> {
+/// Calls one of gotmpl's own functions. Only a template can do that, so this executes `{{function .0 .1 ...}}` with the
+/// arguments as the fields of its data.
+fn call_builtin(function: &'static str, args: &[Value]) -> Result<String, TemplateError> {
     let pos = Pos::new(0, 0);
     let mut data = BTreeMap::new();
     let mut fields = Vec::new();
@@ -105,7 +121,7 @@ fn call_builtin_printf(args: &[Value]) -> Result<String, TemplateError> {
         fields.push(Expr::Field(pos, vec![index.to_string().into()]));
     }
 
-    let action = Node::Action(ActionNode { pos, pipe: pipe_of(function_call(PRINTF, pos, fields)) });
-    let template = Template::new("").add_parse_tree(PRINTF, ListNode { pos, nodes: vec![action] });
-    template.execute_template_to_string(PRINTF, &data.into())
+    let action = Node::Action(ActionNode { pos, pipe: pipe_of(function_call(function, pos, fields)) });
+    let template = Template::new("").add_parse_tree(function, ListNode { pos, nodes: vec![action] });
+    template.execute_template_to_string(function, &data.into())
 }

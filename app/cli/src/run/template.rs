@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::fmt;
 use std::path::{Path, PathBuf};
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use base64::Engine;
@@ -54,13 +53,21 @@ pub fn expand(source: &str, secrets_dir: &Path) -> Result<Zeroizing<Vec<u8>>, Ex
     let mut output = TemplateOutput::default();
     // As in consul-template, a condition may test a field that does not exist. Only printing such a field is an error.
     let result = execute(source, secrets_dir, MissingKey::ZeroValue, &mut output);
-    if output.lacks_a_value {
-        let line = output.text.matches('\n').count() + 1;
-        // Run the template again in strict mode, to get an error that contains the name of the first missing field.
-        let strict_result = execute(source, secrets_dir, MissingKey::Error, &mut *Zeroizing::new(String::new()));
-        return Err(ExpandError::NoValue { line, source: strict_result.err() });
+    if let Err(error) = result {
+        // Only strict mode names a missing field, and tells it from a null one, which `toJSON` accepts.
+        let mut strict_output = TemplateOutput::default();
+        match execute(source, secrets_dir, MissingKey::Error, &mut strict_output) {
+            Ok(()) => output = strict_output,
+            Err(strict_error) if output.lacks_a_value => {
+                let line = output.text.matches('\n').count() + 1;
+                return Err(ExpandError::NoValue {
+                    line,
+                    source: (!strict_output.lacks_a_value).then_some(strict_error),
+                });
+            }
+            Err(_) => return Err(ExpandError::Template(error)),
+        }
     }
-    result.map_err(ExpandError::Template)?;
     Ok(Zeroizing::new(binary::decode(&output.text).into_owned()))
 }
 
@@ -72,8 +79,10 @@ fn execute(
     output: &mut dyn fmt::Write,
 ) -> Result<(), TemplateError> {
     let budget = Budget::default();
-    let functions = template_functions(source, secrets_dir, &budget).missing_key(missing_key);
-    LimitedTemplate::parse(functions, rename_consul_calls(source).as_bytes(), &budget)?.execute(&Value::Nil, output)
+    let raw_json = RawJsonTexts { accepts_null: matches!(missing_key, MissingKey::Error), ..Default::default() };
+    let functions = template_functions(source, secrets_dir, raw_json, &budget).missing_key(missing_key);
+    let template = LimitedTemplate::parse(functions, rename_consul_calls(source).as_bytes(), &budget)?;
+    template.refusing_missing_values().execute(&Value::Nil, output)
 }
 
 /// Collects the output of a template. Fails at the first field without a value, which Go would print as `<no value>`.
@@ -97,12 +106,11 @@ impl fmt::Write for TemplateOutput {
 }
 
 /// Returns an empty template with all the functions that `wardroom render` offers.
-fn template_functions(source: &str, secrets_dir: &Path, budget: &Budget) -> Template {
+fn template_functions(source: &str, secrets_dir: &Path, raw_json: RawJsonTexts, budget: &Budget) -> Template {
     // Each template function is a closure, which needs its own handle to the reader or to the raw JSON texts.
     let text_reader =
         Arc::new(SecretReader { dir: secrets_dir.to_owned(), source: source.to_owned(), budget: budget.clone() });
     let fields_reader = Arc::clone(&text_reader);
-    let raw_json = RawJsonTexts::default();
     let raw_for_compact = raw_json.clone();
     let raw_for_pretty = raw_json.clone();
 
@@ -262,8 +270,8 @@ impl SecretReader {
 #[derive(Clone, Default)]
 struct RawJsonTexts {
     by_address: Arc<Mutex<BTreeMap<usize, Arc<str>>>>,
-    /// Whether a field is null. To a function, that looks like a missing one.
-    has_null: Arc<AtomicBool>,
+    /// To a function, a null field looks like a missing one, unless the engine refuses those.
+    accepts_null: bool,
 }
 
 impl RawJsonTexts {
@@ -282,9 +290,7 @@ impl RawJsonTexts {
     /// Refuses a missing field, because a program would take `null` for its password.
     fn argument_to_json(&self, function: &str, args: &[Value]) -> Result<ExactJson, TemplateError> {
         match single_argument(function, args)? {
-            Value::Nil if !self.has_null.load(Ordering::Relaxed) => {
-                Err(TemplateError::Exec(format!("{function}: a field has no value")))
-            }
+            Value::Nil if !self.accepts_null => Err(TemplateError::Exec(format!("{function}: a field has no value"))),
             value => Ok(self.to_json(value)),
         }
     }
@@ -345,10 +351,7 @@ fn to_template_value(field: &RawValue, raw_json: &RawJsonTexts) -> Value {
     match serde_json::from_str(field.get()) {
         Ok(Json::String(text)) => text.to_value(),
         Ok(Json::Bool(boolean)) => Value::Bool(boolean),
-        Ok(Json::Null) => {
-            raw_json.has_null.store(true, Ordering::Relaxed);
-            Value::Nil
-        }
+        Ok(Json::Null) => Value::Nil,
         _ => raw_json.add(field.get()),
     }
 }
@@ -445,11 +448,12 @@ mod tests {
         assert!(missing.contains("line 2") && missing.contains("gone"), "{missing}");
         let null = expand_with_app(app, "{{ .Data.data.null }}").unwrap_err();
         assert!(null.ends_with("it is null"), "{null}");
-        for function in ["toUpper", "upper", "split \",\"", "shell", "json", "printf \"a:%s\""] {
+        assert_eq!(expand_with_app(app, "{{ print .Data.data.url `/` | urlquery }}").as_deref(), Ok("x%2F"));
+        let of_go = ["print", "println", "printf `%v`", "html", "js", "urlquery"];
+        for function in ["toUpper", "upper", "split `,`", "shell", "json", "toJSON"].into_iter().chain(of_go) {
             let outcome = expand_with_app(app, &format!("{{{{ .Data.data.gone | {function} }}}}"));
             assert!(outcome.is_err(), "{function}: {outcome:?}");
         }
-        assert!(expand_with_app(r#"{"url":"x"}"#, "{{ .Data.data.gone | toJSON }}").is_err());
         assert_eq!(expand_with_app(app, "{{ .Data.data.null | toJSON }}").as_deref(), Ok("null"));
         assert_eq!(Vec::from_iter(printed_variables(r#"{{- env "A" | json }} {{ or (env "B") "x" }}"#)), ["A"]);
     }
