@@ -177,6 +177,9 @@ fn search_patterns(value: &[u8]) -> Vec<SecretBytes> {
 fn spellings_with_parts(value: &[u8]) -> Vec<SecretBytes> {
     let lines: BTreeSet<&[u8]> = value.split(|&byte| byte == b'\n').map(<[u8]>::trim_ascii).collect();
     let mut patterns = spellings(value);
+    if value.len() <= ENCODED_BYTES_MAX {
+        patterns.extend(wrapped_lines(value));
+    }
     for part in pieces_to_search(value).iter().filter(|part| !lines.contains(part.whole.as_slice())) {
         if value.len() <= ENCODED_BYTES_MAX {
             patterns.extend(spellings(&part.whole));
@@ -185,6 +188,14 @@ fn spellings_with_parts(value: &[u8]) -> Vec<SecretBytes> {
         }
     }
     patterns
+}
+
+/// The lines that `base64`, `openssl base64` and `xxd -p` print for a value that does not fit on one.
+fn wrapped_lines(value: &[u8]) -> Vec<SecretBytes> {
+    let (base64, hex) = (STANDARD_NO_PAD.encode(value), hex(value));
+    let wrapped = [(&base64, 76), (&base64, 64), (&hex, 60)].into_iter().filter(|(text, width)| text.len() > *width);
+    let lines = wrapped.flat_map(|(text, width)| text.as_bytes().chunks(width));
+    lines.filter(|line| line.len() >= VALUE_LINE_BYTES_MIN).map(|line| SecretBytes::new(line.to_vec())).collect()
 }
 
 /// Returns the value or each of its lines, and its base64 and hexadecimal encodings.
@@ -383,6 +394,16 @@ mod tests {
         assert_eq!(hidden(&[b"c4n4ry"], b"YzRuNHJ5"), "•••••");
         assert_eq!(hidden(&[b"c4n4ry!"], b"basic YzRuNHJ5IQ=="), "basic •••••==");
         assert_eq!(hidden(&[b"c4n4ry"], b"63346e347279 63346E347279"), "••••• •••••");
+    }
+
+    #[test]
+    fn the_lines_of_wrapped_base64_are_masked() {
+        let value = Vec::from_iter(b'0'..=b'z');
+        for width in [76, 64] {
+            for line in STANDARD_NO_PAD.encode(&value).as_bytes().chunks(width) {
+                assert_eq!(hidden(&[&value], line), BULLETS);
+            }
+        }
     }
 
     #[test]

@@ -338,6 +338,8 @@ mod tests {
             ),
             ("host=db-1.internal port=5432 password='Zq8 vT2mB' sslmode=verify-full", &["Zq8 vT2mB"]),
             ("Server=tcp:db-1,1433;User ID=app_7Kx2;Password=Zq8vT2mB;", &["Zq8vT2mB"]),
+            ("requirepass \"Xk9#mP2@vL7;\"\n", &["Xk9#mP2@vL7;"]),
+            ("app:Kq9#Zw6/Tm@tcp(db)/shop", &["Kq9#Zw6/Tm", "app:Kq9#Zw6/Tm@tcp(db)/shop"]),
             ("DB_HOST=db-1.internal\nexport API_TOKEN=\"Zq8vT2mB\"\n", &["Zq8vT2mB"]),
             ("postgresql://app_7Kx2:Zq8vT2mB@db-1.internal:5432/postgres", &["Zq8vT2mB"]),
             ("URL=amqp://app:Zq8%2FvT2mB@db-1.internal/", &["Zq8%2FvT2mB", "Zq8/vT2mB"]),

@@ -179,7 +179,7 @@ fn split_settings<'t>(default_name: &'t str, line: &'t str) -> Vec<(&'t str, &'t
     if let Some(password) = password_in_login_file(line) {
         return vec![("password", password)];
     }
-    if let Some(password) = password_in_code(line) {
+    if let Some(password) = password_in_code(line).or_else(|| password_in_go_dsn(line)) {
         return vec![("password", password), (default_name, line)];
     }
     if line.starts_with('<') && line.contains("</") {
@@ -216,8 +216,18 @@ fn password_in_code(line: &str) -> Option<&str> {
     parts.windows(3).step_by(2).find(is_pair).map(|parts| parts[2])
 }
 
-/// The password in a line of `.netrc`, `.npmrc` or `.pgpass`, which have no ordinary settings.
+/// The password of `user:PASSWORD@tcp(host)`, if it has a character that would end it in a URL.
+fn password_in_go_dsn(line: &str) -> Option<&str> {
+    let login = line.rsplit_once("@tcp(")?.0;
+    let (_user, password) = parse_setting(login).map_or(login, |(_, value)| value).split_once(':')?;
+    (password.contains(['/', '?', '#']) && !password.starts_with("//")).then_some(password)
+}
+
+/// The password in a line of `redis.conf`, `.netrc`, `.npmrc` or `.pgpass`, which have no ordinary settings.
 fn password_in_login_file(line: &str) -> Option<&str> {
+    if let Some(("requirepass" | "masterauth", password)) = line.split_once(' ') {
+        return Some(password.trim_start().trim_matches(['"', '\'']));
+    }
     if ["machine ", "default login ", "login ", "password "].iter().any(|start| line.starts_with(start)) {
         return line.split_whitespace().skip_while(|word| *word != "password").nth(1).filter(|word| *word != "=");
     }
