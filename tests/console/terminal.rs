@@ -2,7 +2,7 @@
 
 use harness::process::Demo;
 use harness::terminal::Terminal;
-use rustix::process::Signal;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::binary;
 
@@ -35,6 +35,17 @@ fn the_terminal_is_restored_however_the_console_ends() {
         assert_eq!(terminal.ended(), 128 + number, "{signal:?}");
         restored(&terminal, &format!("{signal:?}"));
     }
+}
+
+#[test]
+fn the_console_notices_that_its_manager_hangs() {
+    let demo = Demo::empty(&binary());
+    let terminal = console(&demo, 24, 80);
+    let signal = |signal| kill_process(Pid::from_raw(demo.pid().cast_signed()).unwrap(), signal).unwrap();
+    signal(Signal::STOP);
+    terminal.shows("data as of");
+    signal(Signal::CONT);
+    terminal.until("the data is live again", |screen| !screen.contains("data as of"));
 }
 
 #[test]

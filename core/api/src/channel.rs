@@ -34,6 +34,18 @@ pub const CONNECT_DEADLINE: Duration = Duration::from_secs(5);
 /// The default time limit for a call.
 pub const CALL_DEADLINE: Duration = Duration::from_secs(10);
 
+/// After this much silence during a call, a channel with [`Keepalive::Pings`] pings the other end.
+const PING_INTERVAL: Duration = Duration::from_secs(4);
+
+/// Whether a channel notices by itself that the other end hangs or is cut off.
+#[derive(Clone, Copy)]
+pub(crate) enum Keepalive {
+    /// The other end is in this process, or wardroom's own heartbeats detect its loss sooner.
+    Off,
+    /// The connection is closed after [`CALL_DEADLINE`] of silence. A quiet stream would otherwise look current.
+    Pings,
+}
+
 /// Returns a channel that calls `connector` when it is first used, and again after a failure.
 ///
 /// If the connector fails with a [`ConnectFailure`], the call returns it as [`CallError::Socket`].
@@ -44,7 +56,7 @@ where
     S: Duplex + 'static,
     E: std::error::Error + Send + Sync + 'static,
 {
-    lazy_boxed(box_connector(connector))
+    lazy_boxed(box_connector(connector), Keepalive::Off)
 }
 
 /// Like [`lazy`], but connects before it returns.
@@ -60,9 +72,9 @@ where
 
 /// A function that opens a connection over any transport. It is boxed so that the HTTP/2 client is compiled only once,
 /// instead of once for each transport.
-type Connector = Box<dyn Fn() -> BoxFuture<TokioIo<BoxStream>, StdError> + Send>;
+pub(crate) type Connector = Box<dyn Fn() -> BoxFuture<TokioIo<BoxStream>, StdError> + Send>;
 
-fn box_connector<C, F, S, E>(connector: C) -> Connector
+pub(crate) fn box_connector<C, F, S, E>(connector: C) -> Connector
 where
     C: Fn() -> F + Send + 'static,
     F: Future<Output = Result<S, E>> + Send + 'static,
@@ -78,8 +90,14 @@ where
     })
 }
 
-fn lazy_boxed(connector: Connector) -> Channel {
-    endpoint().connect_with_connector_lazy(service_fn(move |_: Uri| connector()))
+pub(crate) fn lazy_boxed(connector: Connector, keepalive: Keepalive) -> Channel {
+    let endpoint = match keepalive {
+        Keepalive::Off => endpoint(),
+        Keepalive::Pings => endpoint()
+            .http2_keep_alive_interval(PING_INTERVAL)
+            .keep_alive_timeout(CALL_DEADLINE.saturating_sub(PING_INTERVAL)),
+    };
+    endpoint.connect_with_connector_lazy(service_fn(move |_: Uri| connector()))
 }
 
 fn connect_boxed(connector: Connector) -> BoxFuture<Channel, Error> {
@@ -87,7 +105,7 @@ fn connect_boxed(connector: Connector) -> BoxFuture<Channel, Error> {
 }
 
 /// Returns the settings for all channels. The URL is a placeholder that is never resolved, because the connector opens
-/// the connection. There is no keepalive, because wardroom's own heartbeats detect an unreachable peer sooner.
+/// the connection.
 fn endpoint() -> Endpoint {
     Endpoint::from_static("http://wardroom").connect_timeout(CONNECT_DEADLINE)
 }

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use tonic::transport::Channel;
 
 use crate::call_error::{CallError, ConnectFailure};
-use crate::channel::{self, CALL_DEADLINE};
+use crate::channel::{self, CALL_DEADLINE, Keepalive};
 use crate::method::Method;
 use crate::net::Duplex;
 use crate::v1::control_client::ControlClient;
@@ -44,7 +44,7 @@ impl Client {
     pub fn unix(path: impl Into<PathBuf>) -> Self {
         let path = path.into();
         let address = format!("unix://{}", path.display());
-        Self::with_connector(address, move || {
+        Self::of_other_process(address, move || {
             let path = path.clone();
             async move { UnixStream::connect(&path).await.map_err(|error| socket_failure(&path, &error)) }
         })
@@ -58,7 +58,28 @@ impl Client {
         S: Duplex + 'static,
         E: std::error::Error + Send + Sync + 'static,
     {
-        let new_channel = Arc::new(move || channel::lazy(connector.clone()));
+        Self::new(address, connector, Keepalive::Off)
+    }
+
+    /// Like [`Self::with_connector`], but a stream breaks if the manager hangs or is cut off.
+    pub fn of_other_process<C, F, S, E>(address: impl Into<Arc<str>>, connector: C) -> Self
+    where
+        C: Fn() -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Result<S, E>> + Send + 'static,
+        S: Duplex + 'static,
+        E: std::error::Error + Send + Sync + 'static,
+    {
+        Self::new(address, connector, Keepalive::Pings)
+    }
+
+    fn new<C, F, S, E>(address: impl Into<Arc<str>>, connector: C, keepalive: Keepalive) -> Self
+    where
+        C: Fn() -> F + Clone + Send + Sync + 'static,
+        F: Future<Output = Result<S, E>> + Send + 'static,
+        S: Duplex + 'static,
+        E: std::error::Error + Send + Sync + 'static,
+    {
+        let new_channel = Arc::new(move || channel::lazy_boxed(channel::box_connector(connector.clone()), keepalive));
         Self { channel: new_channel(), address: address.into(), new_channel, deadline: CALL_DEADLINE }
     }
 

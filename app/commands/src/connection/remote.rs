@@ -32,7 +32,7 @@ pub fn client(managers: &[String], bundle: &Path) -> Result<Client, Report> {
     let managers: Arc<[String]> = managers.into();
     let address = format!("wardroom://{}", managers.join(","));
     let address_for_errors: Arc<str> = address.as_str().into();
-    Ok(Client::with_connector(address, move || {
+    Ok(Client::of_other_process(address, move || {
         let tls = tls.clone();
         let managers = Arc::clone(&managers);
         let address = Arc::clone(&address_for_errors);
