@@ -159,7 +159,7 @@ fn basic_sentence(record: &AuditRecord) -> Sentence {
             object = name;
         }
         // The managers have deleted the value before. This record marks the end of its last file.
-        "secret.destroy" if record.actor.starts_with("worker:") => "erased the last file of".clone_into(&mut verb),
+        "secret.destroy" if record.actor.starts_with("worker:") => "erased its last file of".clone_into(&mut verb),
         // The start and the end of a rollback have the same action. The start has the outcome "failed".
         "rotation.rollback" if record.outcome == "failed" => "started to roll back".clone_into(&mut verb),
         "node.state" | "node.role" | "node.availability" | "service.update" | "secret.update" | "cluster.update"

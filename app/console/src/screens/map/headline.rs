@@ -76,6 +76,8 @@ fn location_headline(context: &DrawContext<'_>, distribution: &Distribution<'_>,
         "not confirmed on any worker".to_owned()
     } else if is_in_swarm {
         "only in a Docker Swarm".to_owned()
+    } else if context.model.cluster.unconfirmed_copies.owned_by(&distribution.secret.id).next().is_some() {
+        "on no worker, but may remain elsewhere".to_owned()
     } else {
         "not on any worker".to_owned()
     };

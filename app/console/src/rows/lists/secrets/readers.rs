@@ -4,7 +4,7 @@ use wardroom_api::audit::DOCKER_SWARM;
 use wardroom_api::v1::{FileRecordState, Grant, Reading, Secret, SecretFile, Service, Task};
 use wardroom_view::copies::swarm::{self, SwarmServiceUse};
 use wardroom_view::order::Natural;
-use wardroom_view::{Capabilities, evidence, format, rotations, secrets, time};
+use wardroom_view::{Capabilities, evidence, format, members, rotations, secrets, time};
 
 use super::reader_summary;
 use crate::input::char_key;
@@ -102,7 +102,9 @@ pub fn find_readers<'a>(model: &'a Model, secret_id: &str) -> Vec<Reader<'a>> {
 
     let mut readers = Vec::new();
     for service in services {
-        let mut tasks: Vec<&Task> = view.tasks_of_service(&service.id).filter(|task| format::is_active(task)).collect();
+        // A task on an unreachable worker may still have its files, also after it was replaced.
+        let may_run = |task: &&Task| format::is_active(task) || members::is_task_unreachable(view, task);
+        let mut tasks: Vec<&Task> = view.tasks_of_service(&service.id).filter(may_run).collect();
         tasks.sort_by_key(|task| (task.slot, &task.name));
         for grant in wardroom_view::grants::of_service(service).iter().filter(|grant| grant.secret_id == secret_id) {
             let without_task = Reader { service, grant, task: None, in_swarm: None };
