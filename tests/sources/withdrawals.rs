@@ -260,7 +260,7 @@ fn an_account_is_disabled_by_a_revoke_after_its_rotation_was_turned_off() {
 }
 
 #[test]
-fn the_current_password_does_not_expire_while_its_rotation_waits_for_a_proof() {
+fn no_password_expires_while_a_rotation_waits_for_a_proof_or_after_rotations_are_turned_off() {
     let Some(site) = Site::or_skip("a postponed expiry", " --expire-accounts") else { return };
     let program = "cat $WARDROOM_SECRETS_DIR/db >/dev/null; exec sleep 999";
     site.demo
@@ -280,7 +280,13 @@ fn the_current_password_does_not_expire_while_its_rotation_waits_for_a_proof() {
     let expiry = || site.server.sql("SELECT rolvaliduntil FROM pg_roles WHERE rolname = 'app_2'");
     let first = until("the second account is issued", || Some(expiry()).filter(|time| !time.is_empty()));
     until("its expiry is postponed", || (expiry() > first).then_some(()));
+    let previous = || site.server.sql("SELECT rolvaliduntil FROM pg_roles WHERE rolname = 'app_1'");
+    let first = previous();
+    until("the expiry of the account in use is postponed", || (previous() > first).then_some(()));
     assert_eq!(site.demo.line("secret inspect db").json()[0]["Versions"].as_array().unwrap().len(), 2);
+
+    site.demo.line("secret update --rotate-off db").ok();
+    until("the current account no longer expires", || (expiry() == "infinity").then_some(()));
 }
 
 #[test]

@@ -192,7 +192,7 @@ pub enum SourceOperation<'a> {
     TestLogin(SecretBytes),
     /// Asks the database about the role and its accounts.
     Inspect,
-    /// Gives the password of a database account the lifetime of a new one.
+    /// Gives the password of a database account the lifetime of a new one, or an endless one if the age is 0.
     PostponeExpiry { account: &'a str, max_age_ms: u64 },
 }
 

@@ -5,11 +5,11 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::{StreamExt, stream};
-use wardroom_state::command::{Command, CredentialChange};
+use wardroom_state::command::CredentialChange;
 use wardroom_state::event::ObjectKey;
 use wardroom_state::model::credential::{Credential, DatabaseCheck, Identity, Kind, Stage, is_same_role};
 use wardroom_state::model::ids::SecretId;
-use wardroom_state::model::secret::{ValueExpiry, Version};
+use wardroom_state::model::secret::Version;
 use wardroom_state::validate::SOURCE_PREFIX;
 use wardroom_state::{Feature, State};
 
@@ -17,7 +17,7 @@ use crate::context::Context;
 use crate::hooks::SourceOperation;
 use crate::replica::next_change;
 use crate::sources::requests::{SourcePath, source_name};
-use crate::sources::{identities, withdrawals};
+use crate::sources::{expiry, identities, withdrawals};
 use crate::wire;
 use crate::wire::error::Failure;
 use crate::worklist::{earliest, time_until};
@@ -42,15 +42,16 @@ pub(super) async fn keep_checking(context: &Context) {
             for (id, from) in roles {
                 let Some(secret) = state.secrets().get(&id) else { continue };
                 let source = state.find_secret(&format!("{SOURCE_PREFIX}{}", source_name(&from)));
+                let postponement_times = expiry::postponement_times(state, &id);
+                let postpone_ms = postponement_times.iter().copied().filter(|at_ms| *at_ms > now_ms).min();
                 // Any change may have fixed a known problem.
                 let inputs = (
                     secret.current,
                     source.ok().and_then(|source| source.current),
-                    postpone_at_ms(state, &id),
+                    postponement_times,
                     state.database_check(&id).map(|_| secret.version_index),
                 );
-                if schedule.get(&id).is_none_or(|&(checked, due_ms)| checked != inputs || due_ms <= now_ms) {
-                    let postpone_ms = postpone_at_ms(state, &id).filter(|at_ms| *at_ms > now_ms);
+                if schedule.get(&id).is_none_or(|(checked, due_ms)| *checked != inputs || *due_ms <= now_ms) {
                     let next_ms = earliest(postpone_ms, Some(now_ms + INTERVAL_MS)).unwrap_or(now_ms);
                     schedule.insert(id.clone(), (inputs, next_ms));
                     due.push((id, from));
@@ -59,7 +60,7 @@ pub(super) async fn keep_checking(context: &Context) {
         });
         stream::iter(due)
             .for_each_concurrent(CONCURRENT_CHECKS, |(id, from)| async move {
-                let postponed = postpone_expiry(context, &id, &from).await;
+                let postponed = expiry::postpone(context, &id, &from).await;
                 if let Err(error) = postponed.and(check(context, &id, &from, None).await) {
                     tracing::warn!(from, %error, "cannot check the accounts of a database");
                 }
@@ -208,32 +209,4 @@ fn should_be_disabled(state: &State, from: &str, account: &str) -> bool {
         });
     let latest = credentials.max_by_key(|credential| (credential.works(), credential.since_ms));
     latest.is_some_and(|credential| matches!(credential.stage, Stage::Disabled | Stage::Closed))
-}
-
-/// When the current password has only half of the secret's maximum age left.
-fn postpone_at_ms(state: &State, id: &SecretId) -> Option<i64> {
-    let secret = state.secrets().get(id).filter(|secret| secret.max_age_ms > 0 && secret.schedule.is_some())?;
-    let version = secret.versions.get(&secret.current?)?;
-    let expires_at_ms = state.value_expiry(id, version.number)?.at_ms;
-    let margin_ms = (secret.max_age_ms / 2).min(expires_at_ms.abs_diff(version.created_at_ms) / 4);
-    Some(expires_at_ms.saturating_sub_unsigned(margin_ms))
-}
-
-/// Keeps the current password from expiring while its rotation waits for proof that the other account is unused.
-async fn postpone_expiry(context: &Context, id: &SecretId, from: &str) -> Result<(), Failure> {
-    let now_ms = context.now_ms();
-    let held_up = context.replica.read(|state| {
-        postpone_at_ms(state, id).filter(|at_ms| *at_ms <= now_ms)?;
-        super::accounts::previous_account(state, id).filter(|(_, account)| !account.uses.is_empty())?;
-        let secret = state.secrets().get(id)?;
-        let version = secret.versions.get(&secret.current?)?;
-        let account = state.credential_of(id, version.number, Kind::Account)?.identity.accounts().pop()?.to_owned();
-        Some((account, version.id.clone(), secret.max_age_ms))
-    });
-    let Some((account, version, max_age_ms)) = held_up else { return Ok(()) };
-    let operation = SourceOperation::PostponeExpiry { account: &account, max_age_ms };
-    let reply = SourcePath::resolve(context, from)?.request(context, operation).await?;
-    let expiry = reply.value_expires_at_ms.map(|at_ms| ValueExpiry { at_ms, names: Vec::new() });
-    context.proposer.propose_as_system(Command::SetValueExpiry { secret: id.clone(), version, expiry }).await?;
-    Ok(())
 }

@@ -35,6 +35,7 @@ pub(crate) mod database_checks;
 pub(crate) mod due_secrets;
 pub(crate) mod equal_values;
 pub(crate) mod erased_keys;
+mod expiry;
 pub(crate) mod identities;
 pub(crate) mod legacy;
 pub(crate) mod removal;

@@ -39,16 +39,20 @@ pub(super) fn enabled_names(accounts: [Account; 2]) -> Vec<String> {
     enabled.map(|account| account.name).collect()
 }
 
-/// Gives the password of an account a whole new lifetime. Returns when it expires, in Unix milliseconds.
+/// Gives the password of an account a whole new lifetime, or an endless one if `max_age` is zero. Returns when it
+/// expires, in Unix milliseconds.
 pub(crate) async fn postpone_expiry(
     request: &SourceRequest<'_>,
     path: &str,
     name: &str,
     max_age: Duration,
 ) -> Result<Option<i64>, SourceError> {
+    if max_age.is_zero() && !super::has_expire_accounts_option(request) {
+        return Err(format!("the expiry of {name} stays, because the source has no --expire-accounts").into());
+    }
     let role_path = RolePath::parse(request.definition, path)?;
     look_up_account(request, &role_path, name).await?.check_belongs_to_nobody_else(role_path.role)?;
-    let lifetime = password_lifetime(request, max_age);
+    let lifetime = password_lifetime(request, max_age).filter(|lifetime| !lifetime.is_zero());
     match role_path.engine {
         Engine::Postgres => postgres::set_expiry(request, name, lifetime).await,
         Engine::Mariadb => mariadb::set_expiry(request, name, lifetime).await,
