@@ -252,7 +252,7 @@ fn convert_cluster(docker: &EngineObjects) -> Cluster {
         node_id: node.id.clone(),
         hostname: node.description.hostname.clone(),
         since_ms: node.updated_at.unix_ms,
-        location: format!("any container on {} until that node is back or removed", node.description.hostname),
+        location: format!("any container on {} until that node is back", node.description.hostname),
         ..SuspectMachine::default()
     });
     let newest_record = docker.audit_records.last().cloned().unwrap_or_default();

@@ -370,6 +370,13 @@ pub(crate) fn plan_node_removal(snapshot: &SwarmSnapshot, node_id: &str) -> Plan
             "an unreachable machine keeps using {secret_names}: rotate them unless the machine is shut down"
         )));
     }
+    if snapshot.docker.node(node_id).is_some_and(|node| !node.is_ready()) {
+        plan.checks.push(warning(
+            "unless the machine is shut down, it may run containers that Docker no longer lists, and leak reports will \
+             omit those"
+                .to_owned(),
+        ));
+    }
     plan
 }
 

@@ -280,8 +280,14 @@ fn uses_of_unconfirmed_copy(copy: &UnconfirmedCopy) -> Vec<Use> {
         // A Swarm service counts even if it has no containers, because it starts its next ones with the same value.
         Holder::Swarm(swarm) => {
             let services = swarm.services.iter().map(|service| Use::SwarmService { name: service.name.clone() });
-            let down_nodes = swarm.unreachable.iter().filter(|node| !LostSwarmNode::parse(node).is_removed);
-            let nodes = down_nodes.map(|hostname| Use::SwarmNode { hostname: hostname.clone() });
+            let nodes = swarm.unreachable.iter().map(|node| {
+                if LostSwarmNode::parse(node).is_removed {
+                    // Removing a node that is cut off stops none of its containers.
+                    Use::InMemory { location: format!("a container on Docker Swarm node {node}"), service: None }
+                } else {
+                    Use::SwarmNode { hostname: node.clone() }
+                }
+            });
             services.chain(nodes).collect()
         }
         Holder::RemovedNode | Holder::LostRunner { .. } => vec![Use::LostCopy { location: copy.location() }],

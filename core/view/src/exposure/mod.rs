@@ -238,7 +238,9 @@ impl Exposure {
 
         if !self.capabilities.keeps_access_history {
             sentences.push(
-                "A Docker Swarm does not record deliveries or erasures, so only current tasks are listed.".to_owned(),
+                "A Docker Swarm does not record deliveries or erasures, so only current tasks are listed. A node that \
+                 was removed while it was cut off may still run containers with the value."
+                    .to_owned(),
             );
         } else if view.cluster.is_some()
             && let Some(warning) = access_history::incomplete_history_warning(view, self.created_at_ms)

@@ -62,7 +62,16 @@ fn report(cluster: &mut TestCluster, task: &TaskId, versions: &[(u32, u32)], is_
             SwarmCopy { names: vec![format!("db_v{version}")], services, ..SwarmCopy::default() },
         )
     };
-    let copies = versions.iter().map(copy).collect();
+    report_copies(cluster, task, versions.iter().map(copy).collect(), is_complete);
+}
+
+fn report_copies(
+    cluster: &mut TestCluster,
+    task: &TaskId,
+    copies: Vec<((SecretId, u32), SwarmCopy)>,
+    is_complete: bool,
+) {
+    let copies = copies.into_iter().collect();
     cluster.apply(Command::ReportWithSwarms {
         node: cluster.state.tasks()[task].node.clone().expect("it is placed"),
         tasks: Vec::new(),
@@ -98,6 +107,15 @@ fn a_rotation_and_its_rollback_wait_until_the_swarm_has_followed() {
     cluster.report_with_message(&task, TaskState::Running, "in sync");
     cluster.rounds();
     assert_eq!(cluster.phase(&rotation), RotationPhase::RolledBack);
+}
+
+#[test]
+fn a_node_that_was_removed_while_it_was_cut_off_may_still_use_its_copy() {
+    let (mut cluster, task) = synced();
+    let copy = SwarmCopy { unreachable: vec!["m2 (removed)".into()], ..SwarmCopy::default() };
+    report_copies(&mut cluster, &task, vec![((SecretId::new("db"), 1), copy)], true);
+    let all = uses::holders_of_version(&cluster.state, &SecretId::new("db"), 1, cluster.now_ms);
+    assert!(all.iter().any(|reason| matches!(reason, Use::InMemory { location, .. } if location.contains("m2"))));
 }
 
 #[test]
