@@ -4584,6 +4584,9 @@ pub struct ListRequest {
     /// with KIND_AUDIT: only these records. A manager before 0.4 ignores it
     #[prost(message, optional, tag = "14")]
     pub audit: ::core::option::Option<AuditFilter>,
+    /// with KIND_SECRET: only id, name and labels. Ignored with references, and by a manager before 0.7
+    #[prost(bool, tag = "15")]
+    pub names_only: bool,
 }
 /// A record must meet every condition that is set.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -126,7 +126,11 @@ impl<'a> RolePath<'a> {
             (Format::OptionFile, _) => {
                 // With the prefix `loose-`, a client that does not know the option still starts.
                 let tls_option = if requires_tls { "loose-ssl=1\n" } else { "" };
-                format!("[client]\nhost={host}\nport={port}\nuser={account}\npassword={password}\n{tls_option}")
+                // For this name, a client would ignore the port and use the default Unix socket.
+                let protocol = if host == "localhost" { "protocol=tcp\n" } else { "" };
+                format!(
+                    "[client]\nhost={host}\nport={port}\nuser={account}\npassword={password}\n{tls_option}{protocol}"
+                )
             }
         };
         SecretBytes::new(text.into_bytes())

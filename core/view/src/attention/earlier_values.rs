@@ -130,7 +130,9 @@ fn report_units_left_behind(view: &ClusterView, service: &Service, tasks: &[&Tas
         let what = format!("{kind}{unit} on {hosts} may still use an earlier value of {secret}");
         let finding_name = Check::EarlierValue.finding_name(format!("{name}/{secret}/{id}"));
         let why = if hook.restarted_units().iter().any(|named| short_unit_name(named) == unit) {
-            "a process has outlived the unit's restart, as with KillMode=process; end it".to_owned()
+            "a process has outlived the unit's restart, as with KillMode=process; end it, or if there is none, restart \
+             the unit, which the daemon could not watch while it was down"
+                .to_owned()
         } else {
             format!(
                 "it has read the file, or started while the daemon was down; restart it once, and only if it needs the \

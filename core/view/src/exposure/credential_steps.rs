@@ -133,6 +133,7 @@ pub(super) fn limitation(leaked: &[Credential]) -> &'static str {
         "The exit code of the retire hook is the only evidence that the provider has revoked the key."
     } else {
         "A pooler such as PgBouncer keeps its clients, and lets them in again when the account is reused: restart it. \
+         wardroom does not see a standby that restores archived logs, where the password works until it catches up. \
          What was done with the account is not undone, including changes to the settings of its role."
     }
 }

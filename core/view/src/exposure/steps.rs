@@ -405,6 +405,9 @@ fn destroy_stored_value_step(view: &ClusterView, secret: &Secret, leak: &Exposur
         format!("wardroom secret prune --keep 0 {name}")
     } else if let Some(service) = grants::service_that_pins(view, &secret.id, number) {
         format!("wardroom why {service} {name}")
+    } else if view.rotation_of_secret(&secret.id).is_some_and(rotations::is_paused) {
+        // A single version cannot be revoked until the rotation has finished.
+        format!("wardroom rotation resume {name}")
     } else {
         format!("wardroom secret revoke {name}@{number}")
     };

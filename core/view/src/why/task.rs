@@ -1,7 +1,7 @@
 //! Checks one file of one task: its assignment, its delivery, its digest, and whether the program has read it.
 
 use wardroom_api::v1::{self, Executor, FileRecordState, NodeState, Reading, Role, TaskState};
-use wardroom_api::{ClusterView, Labeled, ProgramHealth};
+use wardroom_api::{ClusterView, Labeled, PARKED_CONSTRAINT, ProgramHealth};
 
 use super::{CheckedGrant, Link, Step, StepResult, TaskChain};
 use crate::copies::reads;
@@ -68,6 +68,13 @@ fn check_assignment(view: &ClusterView, task: &v1::Task, grant: &v1::Grant, vers
         return Link::failed(Step::Assignment, format!("{name} cannot start{}", reason_suffix(task)))
             .since(task.state_since_ms)
             .with_command(format!("wardroom service ps --no-trunc {}", wardroom_api::service_of(name)));
+    }
+    let spec = view.services.get(&task.service_id).and_then(|service| service.spec.as_ref());
+    if let Some(spec) = spec.filter(|spec| spec.constraints.iter().any(|constraint| constraint == PARKED_CONSTRAINT))
+        && task.node_id.is_empty()
+    {
+        return Link::waiting(Step::Assignment, format!("{name} does not start, because wardroom has parked the job"))
+            .with_command(format!("docker service update --constraint-rm {PARKED_CONSTRAINT} {}", spec.name));
     }
     if task.node_id.is_empty() {
         return Link::waiting(Step::Assignment, format!("{name} is waiting for a node{}", reason_suffix(task)))

@@ -294,3 +294,15 @@ fn a_service_of_a_synced_swarm_that_lacks_the_secret_is_told_how_to_get_it() {
     assert_eq!(command("o"), "wardroom service update --secret-add other web");
     assert_eq!(explain_swarm_service(&view, "shop_ap", "s"), None);
 }
+
+#[test]
+fn a_parked_job_is_not_blamed_on_the_nodes() {
+    let (_, _, text, _) = broken(|view| {
+        let spec = view.services.get_mut("w").unwrap().spec.as_mut().unwrap();
+        spec.constraints.push(wardroom_api::PARKED_CONSTRAINT.to_owned());
+        let task = view.tasks.get_mut("t").unwrap();
+        task.node_id.clear();
+        task.set_state(TaskState::Pending);
+    });
+    assert!(text.contains("parked"), "{text}");
+}

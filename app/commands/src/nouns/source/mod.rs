@@ -306,7 +306,11 @@ fn replacement_warning(existing: &v1::Secret, definition: &Definition) -> Option
     if existing.labels.contains_key(CERTIFICATE_LABEL) {
         Some("the old CA's private key is destroyed; clients must trust the new CA before the next rotation".to_owned())
     } else {
-        (old != new).then(|| format!("the source's secrets get their next values from {new} instead of {old}"))
+        let accounts = "; rotate them, and disable their old accounts there yourself";
+        let is_database = matches!(definition.kind, Kind::Postgres | Kind::Mariadb);
+        let next_step = if is_database { accounts } else { "" };
+        (old != new)
+            .then(|| format!("the source's secrets get their next values from {new} instead of {old}{next_step}"))
     }
 }
 

@@ -38,7 +38,7 @@ pub(super) fn add_hook_step(
         let harm = if hook.restarts() { OUTAGE.to_owned() } else { format!("{MAY_FAIL}everywhere, because ") };
         let text = format!(
             "{name}{harm}a leader of an older release runs the reload hook on all machines at once, and rolls back \
-             no crash; upgrade all managers first"
+             no crash; upgrade all managers first, because each may become the leader"
         );
         plan.add_check(CheckLevel::Warn, text);
     }
@@ -53,6 +53,9 @@ pub(super) fn add_hook_step(
             "{name}{MAY_FAIL}with its old values, because it is not reloaded without the revoked {target}; give it a \
              new one, or see `wardroom help machines` to do without it"
         );
+        plan.add_check(CheckLevel::Warn, text);
+    } else if let Some(target) = missing.first().filter(|_| hook.restarts()) {
+        let text = format!("{name}{OUTAGE}it lacks the revoked {target}: its units stop on all machines");
         plan.add_check(CheckLevel::Warn, text);
     }
     if proto.has_unchecked_hook() {
