@@ -262,31 +262,24 @@ fn an_account_is_disabled_by_a_revoke_after_its_rotation_was_turned_off() {
 #[test]
 fn no_password_expires_while_a_rotation_waits_for_a_proof_or_after_rotations_are_turned_off() {
     let Some(site) = Site::or_skip("a postponed expiry", " --expire-accounts") else { return };
-    let program = "cat $WARDROOM_SECRETS_DIR/db >/dev/null; exec sleep 999";
-    site.demo
-        .run(&[
-            "service",
-            "create",
-            "--name=web",
-            "--update-monitor=1s",
-            "--secret=source=db,on-change=swap",
-            "--",
-            "sh",
-            "-c",
-            program,
-        ])
-        .ok();
+    let version = || site.demo.line("secret ls --format json").json()[0]["version"].clone();
     site.demo.line("secret update --max-age 4s db").ok();
-    let expiry = || site.server.sql("SELECT rolvaliduntil FROM pg_roles WHERE rolname = 'app_2'");
-    let first = until("the second account is issued", || Some(expiry()).filter(|time| !time.is_empty()));
-    until("its expiry is postponed", || (expiry() > first).then_some(()));
-    let previous = || site.server.sql("SELECT rolvaliduntil FROM pg_roles WHERE rolname = 'app_1'");
-    let first = previous();
-    until("the expiry of the account in use is postponed", || (previous() > first).then_some(()));
-    assert_eq!(site.demo.line("secret inspect db").json()[0]["Versions"].as_array().unwrap().len(), 2);
+    until("the current password is a short-lived one", || (version() != 1).then_some(()));
+    let program = "cat $WARDROOM_SECRETS_DIR/db >/dev/null; exec sleep 999";
+    let create = ["service", "create", "--name=web", "--update-monitor=1s", "--secret=source=db,on-change=swap"];
+    site.demo.run(&[&create[..], &["--", "sh", "-c", program]].concat()).ok();
+    until("the program holds an account", || {
+        site.demo.line("status --all").out.contains("may still use").then_some(())
+    });
+
+    let expiry =
+        |of: &str| site.server.sql(&format!("SELECT {of}(rolvaliduntil) FROM pg_roles WHERE rolname ~ '^app_'"));
+    let (held_version, latest) = (version(), expiry("max"));
+    until("both expiries are postponed", || (expiry("min") > latest).then_some(()));
+    assert_eq!(version(), held_version);
 
     site.demo.line("secret update --rotate-off db").ok();
-    until("the current account no longer expires", || (expiry() == "infinity").then_some(()));
+    until("no account expires", || (expiry("min") == "infinity").then_some(()));
 }
 
 #[test]
