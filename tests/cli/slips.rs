@@ -36,7 +36,7 @@ fn a_command_says_what_it_waits_for_without_a_terminal() {
 }
 
 #[test]
-fn a_stack_keeps_its_generated_value_until_a_removal_is_confirmed() {
+fn a_stack_keeps_its_rotated_value_until_a_removal_is_confirmed() {
     let demo = Demo::reused(&binary());
     let dir = tempfile::tempdir().unwrap();
     let deploy = |secrets: &str| {
@@ -47,9 +47,9 @@ fn a_stack_keeps_its_generated_value_until_a_removal_is_confirmed() {
     };
     std::fs::write(dir.path().join("key"), "first").unwrap();
     deploy("secrets: {key: {file: key}}").ok();
-    demo.line("secret rotate shop_key --generate 32 --yes").ok();
+    demo.feed(&["secret", "rotate", "shop_key", "-", "--yes"], b"second").ok();
     for removal in [deploy(""), demo.line("stack rm shop")] {
-        removal.refused(0, &["secret shop_key is kept: its value was generated"]);
+        removal.refused(0, &["secret shop_key is kept: its value is not from the stack's file"]);
     }
     demo.line("secret inspect shop_key").ok();
     demo.line("stack rm shop --yes").ok();

@@ -4,6 +4,7 @@
 use serde_json::{Value, json};
 use wardroom_api::v1;
 use wardroom_api::v1::PlanAction;
+use wardroom_docker::earlier_values::last_deployed_version;
 use wardroom_report::{Exit, Report};
 use wardroom_spec::config_name::{CONFIG_PREFIX, display_name};
 use wardroom_view::Backend;
@@ -11,15 +12,24 @@ use wardroom_view::format::{count, service_name};
 
 use super::{belongs_to_stack, check_name, services_and_secrets};
 use crate::batch;
+use crate::nouns::secret::requests::external_source_settings;
 use crate::nouns::secret::unconfirmed_copies::{self, RemovedSecret};
 use crate::nouns::{secret, service};
 use crate::output::Plan;
 use crate::output::{Ask, PlanRefusal};
 use crate::session::{Calls, Session};
 
-/// The stack's file has another value, so a new deployment would not bring this one back.
-pub const GENERATED_REASON: &str =
-    "its value was generated, and may exist nowhere else; to destroy it, use `secret rm`";
+pub const ONLY_COPY_REASON: &str =
+    "its value is not from the stack's file, and may exist nowhere else; to destroy it, use `secret rm`";
+
+/// Whether neither a new deployment nor a source would bring the secret's current value back.
+pub fn may_be_only_copy(secret: &v1::Secret) -> bool {
+    let deployed = last_deployed_version(secret).max(1);
+    let is_rotated =
+        secret.current_version().is_some_and(|value| value.number != deployed && value.same_as != deployed);
+    let is_supplied = external_source_settings(secret).is_none() && !secret.name.starts_with(CONFIG_PREFIX);
+    secret::remove::is_generated(secret) || (is_rotated && is_supplied)
+}
 
 pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report> {
     for stack in stacks {
@@ -37,8 +47,7 @@ pub async fn run(stacks: &[String], session: &mut Session) -> Result<(), Report>
 /// Removes as much of the stack as possible, and adds a JSON entry to `removed` for each removed object.
 async fn remove_stack(stack: &str, removed: &mut Vec<Value>, session: &mut Session) -> Result<(), Report> {
     let (services, secrets) = services_and_secrets(stack, session).await?;
-    // The user may have no other copy of a generated value, so ask before destroying one.
-    let ask = Ask::on_terminal_if(secrets.iter().any(secret::remove::is_generated));
+    let ask = Ask::on_terminal_if(secrets.iter().any(may_be_only_copy));
     if session.needs_plan(ask)? {
         let plan = removal_plan(stack, &services, &secrets, session).await?;
         if !session.approve_plan(ask, plan).await? {
@@ -57,9 +66,9 @@ async fn remove_stack(stack: &str, removed: &mut Vec<Value>, session: &mut Sessi
     let mut removed_secrets = Vec::new();
     let is_confirmed = session.check_confirmable().is_ok();
     for secret in &secrets {
-        if secret::remove::is_generated(secret) && !is_confirmed {
+        if may_be_only_copy(secret) && !is_confirmed {
             let name = &secret.name;
-            session.output.warn(&format!("secret {name} is kept: {GENERATED_REASON}, or `stack rm` with --yes"));
+            session.output.warn(&format!("secret {name} is kept: {ONLY_COPY_REASON}, or `stack rm` with --yes"));
             continue;
         }
         match remove_secret(secret.clone(), session).await {

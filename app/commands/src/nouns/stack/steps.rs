@@ -9,9 +9,8 @@ use wardroom_docker::earlier_values::DEPLOYED_LABEL;
 use wardroom_spec::compose::{BUILT_IN_NETWORKS, Located, NAMESPACE_LABEL, Origin, Problems, Stack, StackSecret};
 use wardroom_view::format::service_name;
 
-use super::remove::GENERATED_REASON;
+use super::remove::{ONLY_COPY_REASON, may_be_only_copy};
 use super::{belongs_to_stack, labels};
-use crate::nouns::secret::remove::is_generated;
 
 const STILL_IN_USE_REASON: &str =
     "a service uses it until its update finishes; the next deployment with --prune removes it";
@@ -258,8 +257,8 @@ fn prune_steps(stack: &Stack, stack_name: &str, existing: &ExistingObjects<'_>) 
         }
         if used_now.contains(name) {
             steps.push(Step::KeepSecret(name.to_owned(), STILL_IN_USE_REASON));
-        } else if is_generated(secret) {
-            steps.push(Step::KeepSecret(name.to_owned(), GENERATED_REASON));
+        } else if may_be_only_copy(secret) {
+            steps.push(Step::KeepSecret(name.to_owned(), ONLY_COPY_REASON));
         } else {
             steps.push(Step::RemoveSecret(name.to_owned()));
         }
