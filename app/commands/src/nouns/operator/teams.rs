@@ -4,7 +4,7 @@ use clap::Args;
 use clap::Subcommand;
 use serde_json::{Value, json};
 use wardroom_api::ClusterView;
-use wardroom_api::teams::owns;
+use wardroom_api::teams::{owns, owns_path};
 use wardroom_api::v1::{self, Kind};
 use wardroom_report::Report;
 use wardroom_view::format::{count, service_name};
@@ -13,6 +13,7 @@ use wardroom_view::{access, copies};
 use super::plans;
 use crate::batch;
 use crate::command::{Command, command};
+use crate::nouns::secret::requests::external_source_settings;
 use crate::output::Ask;
 use crate::output::CreatedKind;
 use crate::output::{Table, natural_order};
@@ -103,7 +104,7 @@ pub async fn update(update: &TeamUpdate, session: &mut Session) -> Result<(), Re
 }
 
 /// Prints the team's name, and how many secrets and services it owns after the change. This helps the user notice if a
-/// pattern matches more names than they expected. Also notes the secrets that the team's services use but that the team
+/// pattern matches more names than they expected. Also notes the secrets and source paths that the team can read but
 /// doesn't own.
 async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(), Report> {
     session.output.line_or_json(name, &json!({ "name": name, "index": index }))?;
@@ -126,6 +127,17 @@ async fn print_result(name: &str, index: u64, session: &mut Session) -> Result<(
             "through the team's services, its members can also read {}",
             copies::abbreviated_list(&shared)
         ));
+    }
+    for secret in view.secrets.values().filter(|secret| owns(&team.patterns, &secret.name)) {
+        if let Some(follow) = external_source_settings(secret).filter(|follow| !owns_path(&team.patterns, &follow.from))
+        {
+            session.output.warn(&format!(
+                "the team does not own {}, but gets its new values through {name}; to stop that, run `wardroom secret \
+                 update --rotate-off {name}`",
+                follow.from,
+                name = secret.name
+            ));
+        }
     }
     Ok(())
 }
