@@ -337,7 +337,8 @@ impl ExactJson {
 /// `.Data.FIELD` (KV version 1) and as `.Data.data.FIELD` (version 2). If the value is not a JSON object, it becomes
 /// the only field, `value`.
 fn to_vault_object(value: &str, raw_json: &RawJsonTexts) -> Value {
-    let fields: BTreeMap<String, Value> = match serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(value) {
+    let json = value.trim_start_matches('\u{feff}');
+    let fields: BTreeMap<String, Value> = match serde_json::from_str::<BTreeMap<String, Box<RawValue>>>(json) {
         Ok(object) => object.into_iter().map(|(name, field)| (name, to_template_value(&field, raw_json))).collect(),
         Err(_) => [("value".to_owned(), value.to_value())].into(),
     };
@@ -444,6 +445,7 @@ mod tests {
         ] {
             assert_eq!(expand_with_app(app, template).as_deref(), Ok(expected), "{template}");
         }
+        assert_eq!(expand_with_app(&format!("\u{feff}{app}"), "{{ .Data.data.url }}").as_deref(), Ok("x"));
         let missing = expand_with_app(app, "a\n{{ .Data.data.gone }}").unwrap_err();
         assert!(missing.contains("line 2") && missing.contains("gone"), "{missing}");
         let null = expand_with_app(app, "{{ .Data.data.null }}").unwrap_err();

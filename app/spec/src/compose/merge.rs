@@ -64,6 +64,13 @@ fn merge_nodes(earlier: Node, later: Node, path: &[&str], problems: &mut Problem
         return later;
     }
 
+    // As in `docker stack`, a secret that gets another origin keeps none of its earlier settings.
+    if matches!(path, ["secrets" | "configs", _])
+        && origin_key(&earlier).zip(origin_key(&later)).is_some_and(|(old, new)| old != new)
+    {
+        return later;
+    }
+
     // Where Compose allows two notations, convert both values to the same one.
     let rule = rule_for(path);
     let (earlier, later) = match rule {
@@ -92,6 +99,13 @@ fn merge_nodes(earlier: Node, later: Node, path: &[&str], problems: &mut Problem
     };
     // The merged value has the later location, and keeps an `!override` tag of the earlier value.
     Node { value, directive: earlier.directive, ..later }
+}
+
+/// The key that says where the value of a declared secret or config comes from.
+fn origin_key(declaration: &Node) -> Option<&str> {
+    let Value::Map(entries) = &declaration.value else { return None };
+    let kept = entries.iter().filter(|entry| entry.node.directive != Directive::Reset);
+    kept.map(|entry| entry.key.as_str()).find(|key| ["file", "environment", "external"].contains(key))
 }
 
 fn refuse_type_mismatch(earlier: &Node, later: &Node, problems: &mut Problems) {

@@ -130,3 +130,10 @@ fn a_key_with_two_types_is_refused_with_both_locations() {
              or put !override before this value"]
     );
 }
+
+#[test]
+fn a_later_origin_of_a_secret_replaces_the_earlier_one() {
+    let (base, external) = ("secrets: {a: {file: x, labels: {k: v}}}", "secrets: {a: {external: true, name: b}}");
+    assert_merges_to(&[base, external], external);
+    assert_merges_to(&[base, "secrets: {a: {file: y}}"], "secrets: {a: {file: y, labels: {k: v}}}");
+}
