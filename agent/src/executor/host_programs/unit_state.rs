@@ -163,6 +163,9 @@ impl UnitState {
         if self.get("AssertResult") == "no" && self.get("AssertTimestampMonotonic") != "0" {
             return Some(Phase::Failed("was not started, because an assertion has failed; see its status".to_owned()));
         }
+        if self.get("Result") == "exec-condition" {
+            return Some(Phase::Failed("was not started, because its ExecCondition= has failed".to_owned()));
+        }
         if !self.shows_requested_stop() && self.number("ExecMainCode") != 0 {
             return Some(Phase::Failed("has exited by itself".to_owned()));
         }
@@ -236,6 +239,12 @@ mod tests {
     fn a_list_of_units_is_unquoted() {
         let state = UnitState(r#"RequiredBy=work@mail.service "work@high\\x2dprio.service""#.to_owned());
         assert_eq!(Vec::from_iter(state.units("RequiredBy")), ["work@mail.service", r"work@high\x2dprio.service"]);
+    }
+
+    #[tokio::test]
+    async fn a_start_that_a_condition_has_skipped_is_a_failure() {
+        let state = UnitState("ActiveState=inactive\nUnitFileState=enabled\nResult=exec-condition".to_owned());
+        assert!(matches!(state.unplanned_stop().await, Some(Phase::Failed(_))));
     }
 
     #[test]
