@@ -283,6 +283,17 @@ fn no_password_expires_while_a_rotation_waits_for_a_proof_or_after_rotations_are
 }
 
 #[test]
+fn a_rotation_right_after_a_rollback_is_rolled_back_too() {
+    let Some(site) = Site::or_skip("two rollbacks", "") else { return };
+    let program = "grep -q app_2 $WARDROOM_SECRETS_DIR/db && exit 1; exec sleep 999";
+    let create = ["service", "create", "--name=web", "--restart-delay=1s", "--secret=source=db,on-change=restart"];
+    site.demo.run(&[&create[..], &["--", "sh", "-c", program]].concat()).ok();
+    for _ in 0..2 {
+        site.demo.line("secret rotate db --yes").refused(1, &["rolled back"]);
+    }
+}
+
+#[test]
 fn a_removal_does_not_disable_an_account_that_another_secret_has() {
     let Some(site) = Site::or_skip("a refused removal", "") else { return };
     site.server.sql("GRANT pg_signal_backend TO keeper");

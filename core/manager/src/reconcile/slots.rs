@@ -6,6 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use wardroom_state::State;
 use wardroom_state::model::ids::NodeId;
 use wardroom_state::model::node::NodeState;
+use wardroom_state::model::rotation::{Rotation, RotationPhase};
 use wardroom_state::model::secret::VersionState;
 use wardroom_state::model::service::{Mode, RestartCondition, Service};
 use wardroom_state::model::task::{SecretFile, Task, TaskState};
@@ -141,5 +142,9 @@ pub(crate) fn has_failed_version(state: &State, task: &Task) -> bool {
 
 /// Whether the file holds a secret version that was marked as failed, because the rotation to it was rolled back.
 pub(crate) fn is_failed_version(state: &State, file: &SecretFile) -> bool {
-    state.version(&file.secret, file.version).is_some_and(|version| version.state == VersionState::Failed)
+    let Some(version) = state.version(&file.secret, file.version) else { return false };
+    // The next rotation of a database account destroys the failed version, which then loses its mark.
+    let is_abandoned = |rotation: &Rotation| rotation.to == file.version && rotation.phase == RotationPhase::RolledBack;
+    version.state == VersionState::Failed
+        || (version.encrypted.is_none() && state.rotations_of(&file.secret).any(is_abandoned))
 }

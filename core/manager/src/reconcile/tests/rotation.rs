@@ -308,6 +308,30 @@ fn a_retry_is_rolled_back_although_the_task_has_only_just_started() {
 }
 
 #[test]
+fn a_retry_is_rolled_back_although_the_failed_version_is_destroyed() {
+    let mut cluster = running(OnChange::Restart, 1);
+    cluster.update("web", |spec| spec.update.monitor_ms = 1_000);
+    cluster.settle_in_time();
+    for version in [2, 3] {
+        let id = cluster.rotate("db");
+        cluster.settle();
+        while cluster.versions("db") != [version] {
+            cluster.wait_ms(100);
+            cluster.settle();
+        }
+        cluster.fail(&cluster.live()[0].id.clone());
+        cluster.settle_in_time();
+        assert_eq!((cluster.phase(&id), cluster.versions("db")), (RotationPhase::RolledBack, vec![1]));
+        cluster.apply(Command::DestroyVersions {
+            secret: SecretId::new("db"),
+            versions: vec![version],
+            why: String::new(),
+        });
+        cluster.wait_ms(10);
+    }
+}
+
+#[test]
 fn a_service_whose_tasks_are_all_rejected_does_not_hold_up_a_rotation_forever() {
     let mut cluster = failing();
     let task = cluster.live()[0].id.clone();
