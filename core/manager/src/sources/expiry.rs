@@ -22,14 +22,10 @@ struct Postponement {
 }
 
 /// While the previous account is in use, it must keep working, and the current one cannot be replaced. After
-/// `--rotate-off`, nothing replaces the current one at all.
+/// `--rotate-off` or `--max-age 0`, nothing replaces the current one at all.
 fn postponements(state: &State, id: &SecretId) -> Vec<Postponement> {
     let Some(secret) = state.secrets().get(id) else { return Vec::new() };
-    let max_age_ms = match secret.schedule {
-        Some(_) if secret.max_age_ms == 0 => return Vec::new(),
-        Some(_) => secret.max_age_ms,
-        None => 0,
-    };
+    let max_age_ms = if secret.schedule.is_some() { secret.max_age_ms } else { 0 };
     let previous = previous_account(state, id).filter(|(_, account)| !account.uses.is_empty());
     let current = secret.current.filter(|_| previous.is_some() || max_age_ms == 0);
     let previous = previous.filter(|(_, account)| account.must_keep_working()).map(|(key, _)| key.version);
