@@ -285,16 +285,23 @@ pub(crate) fn a_socket_stops_and_returns_with_its_unit(m1: &Machine) {
 ExecStart=sh -c 'test ! -e /run/sock.broken && exec sleep 9999'\n";
     m1.write("/etc/systemd/system/sock.service", unit);
     m1.write("/etc/systemd/system/sock.socket", "[Socket]\nListenStream=127.0.0.1:8301\n");
-    m1.ok("systemctl start sock.socket; wardroom secret create sock --generate 16");
+    m1.write("/etc/systemd/system/sock.path", "[Path]\nPathExists=/run/sock.work\n");
+    m1.write("/etc/systemd/system/sock-part.service", "[Unit]\nPartOf=sock.service\n[Service]\nExecStart=sleep 9999\n");
+    m1.ok("systemctl start sock.socket sock.path sock-part; wardroom secret create sock --generate 16");
     m1.ok("wardroom service create --name sock --executor files --constraint node.hostname==m1 --secret sock \
            --restart-unit sock --update-monitor 2s");
     let rotate = "wardroom secret rotate sock --generate 16 --yes";
     let states = || m1.ok("systemctl show -P ActiveState sock.socket sock | xargs");
 
     m1.ok("wardroom secret revoke sock --yes");
-    m1.wait_until("! systemctl is-active sock.socket");
+    m1.wait_until("! systemctl is-active sock.socket sock.path");
+    m1.ok("! systemctl start sock-part");
     m1.ok(&format!("{rotate}; wardroom service update --secret-add sock sock"));
+    m1.ok("systemctl is-active sock.path && systemctl is-active sock-part && systemctl stop sock.path sock-part");
     assert_eq!(states(), "active active");
+
+    m1.ok(&format!("systemctl stop sock; {rotate}"));
+    assert_eq!(states(), "active active", "an idle unit tries the new value");
 
     // A request that nobody accepts makes systemd start the unit until it gives up on the socket.
     m1.ok("touch /run/sock.broken; bash -c ': >/dev/tcp/127.0.0.1/8301'; systemctl kill sock");

@@ -6,7 +6,7 @@ use wardroom_api::host_files::short_unit_name;
 
 use super::observe::hook_units;
 use super::stopped_units::StoppedUnits;
-use super::unit_state::{MonotonicTime, UnitState};
+use super::unit_state::{MonotonicTime, UnitState, is_trigger};
 use crate::executor::reload::ReloadError;
 use crate::executor::{Job, unit};
 
@@ -46,31 +46,31 @@ pub(super) async fn note_running(job: &Job, unit: &str, stopped: &StoppedUnits) 
     }
 }
 
-/// Stops a unit together with its sockets, which would start it again with each request.
-pub(super) async fn stop_with_sockets(job: &Job, unit: &str, stopped: &StoppedUnits) -> Result<(), ReloadError> {
-    for socket in UnitState::of(unit).await.iter().flat_map(UnitState::sockets) {
-        if UnitState::of(&socket).await.is_some_and(|state| state.is_up()) {
-            stopped.add_dependent(job, unit, &socket);
-            unit::stop(&socket, job).await?;
+/// Stops a unit together with its triggers, which would start it again with each request.
+pub(super) async fn stop_with_triggers(job: &Job, unit: &str, stopped: &StoppedUnits) -> Result<(), ReloadError> {
+    for trigger in UnitState::of(unit).await.iter().flat_map(UnitState::triggers) {
+        if UnitState::of(&trigger).await.is_some_and(|state| state.is_up()) {
+            stopped.add_dependent(job, unit, &trigger);
+            unit::stop(&trigger, job).await?;
         }
     }
     unit::stop(unit, job).await
 }
 
-/// The sockets that are down through no operator's will. systemd refuses to start them after their unit.
-pub(super) async fn sockets_to_start(job: &Job, units: &[String], stopped: &StoppedUnits) -> Vec<String> {
-    let mut sockets = Vec::new();
+/// The triggers that are down through no operator's will. systemd refuses to start a socket after its unit.
+pub(super) async fn triggers_to_start(job: &Job, units: &[String], stopped: &StoppedUnits) -> Vec<String> {
+    let mut triggers = Vec::new();
     for unit in units {
         if let Some(state) = UnitState::of(unit).await {
-            sockets.extend(state.failed_sockets().await);
+            triggers.extend(state.failed_triggers().await);
         }
-        for socket in stopped.dependents(job, unit).into_iter().filter(|name| name.ends_with(".socket")) {
-            if UnitState::of(&socket).await.is_some_and(|state| !state.is_up()) {
-                sockets.push(socket);
+        for trigger in stopped.dependents(job, unit).into_iter().filter(|name| is_trigger(name)) {
+            if UnitState::of(&trigger).await.is_some_and(|state| !state.is_up()) {
+                triggers.push(trigger);
             }
         }
     }
-    sockets
+    triggers
 }
 
 /// A failure is left to the trial. If the hook failed instead, each of its retries would restart `units`.

@@ -96,7 +96,11 @@ impl HostPrograms {
             let cause = match (UnitState::phase_of(unit).await, stopped.get(job, unit)) {
                 (phase, Some(revocation @ StopCause::Revocation(_))) if phase != Some(Phase::Running) => revocation,
                 // If it awaits the file of another service, no operator has stopped it.
-                (Some(Phase::Stopped), known) if !stopped.awaits_file(unit) => known.unwrap_or(StopCause::Operator),
+                (Some(Phase::Stopped), known)
+                    if !stopped.awaits_file(unit) && !UnitState::has_listening_socket(unit).await =>
+                {
+                    known.unwrap_or(StopCause::Operator)
+                }
                 _ => StopCause::Change,
             };
             stopped.set(job, unit, cause.clone());
@@ -127,7 +131,7 @@ impl HostPrograms {
         }
         for unit in hook_units(job) {
             if !missing.is_empty() && UnitState::of(unit).await.is_some_and(|state| !state.is_up()) {
-                dependents::stop_with_sockets(job, unit, stopped).await?;
+                dependents::stop_with_triggers(job, unit, stopped).await?;
             }
         }
         Ok(())
@@ -274,7 +278,7 @@ impl HostPrograms {
         for unit in &to_restart {
             match stopped.get(job, unit) {
                 // At boot, systemd starts it without its file.
-                Some(StopCause::Revocation(_)) => dependents::stop_with_sockets(job, unit, stopped).await?,
+                Some(StopCause::Revocation(_)) => dependents::stop_with_triggers(job, unit, stopped).await?,
                 Some(StopCause::Operator | StopCause::Disabled)
                     if UnitState::phase_of(unit).await != Some(Phase::Stopped) =>
                 {
@@ -288,8 +292,8 @@ impl HostPrograms {
             stopped.set(job, unit, StopCause::Change);
         }
         if !to_restart.is_empty() {
-            let sockets = dependents::sockets_to_start(job, &to_restart, stopped).await;
-            unit::start("restart", &[sockets.as_slice(), &to_restart].concat(), job).await?;
+            let triggers = dependents::triggers_to_start(job, &to_restart, stopped).await;
+            unit::start("restart", &[triggers.as_slice(), &to_restart].concat(), job).await?;
             dependents::start(job, &to_restart, stopped).await;
         }
         if !to_reload.is_empty() && !skips_reload {

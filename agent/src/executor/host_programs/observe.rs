@@ -141,9 +141,9 @@ impl Observer {
                 sample.phase = Phase::Stopped;
             }
             if sample.phase == Phase::Running
-                && let Some(socket) = state.failed_sockets().await.first()
+                && let Some(trigger) = state.failed_triggers().await.first()
             {
-                sample.phase = Phase::Failed(format!("gets no requests, because {socket} has failed"));
+                sample.phase = Phase::Failed(format!("gets no requests, because {trigger} has failed"));
             }
             found.programs.insert(Program::Unit(unit.clone()), sample);
         }

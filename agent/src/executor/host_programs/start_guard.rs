@@ -73,7 +73,8 @@ async fn units(job: &Job) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for unit in hook_units(job) {
         if let Some(state) = UnitState::of(unit).await {
-            names.extend(services(&state, if state.get("Id").ends_with(".target") { "ConsistsOf" } else { "Id" }));
+            // A part starts even if the unit that it is `PartOf=` cannot.
+            names.extend(services(&state, "Id").chain(services(&state, "ConsistsOf")));
         }
     }
     names

@@ -20,6 +20,11 @@ async fn ask(program: &str, arguments: &[&str]) -> Option<String> {
     Some(String::from_utf8_lossy(&output.stdout).into_owned())
 }
 
+/// Whether this kind of unit starts another one as often as it has work, and fails if that does not succeed.
+pub(super) fn is_trigger(unit: &str) -> bool {
+    [".socket", ".path"].iter().any(|suffix| unit.ends_with(suffix))
+}
+
 /// The time since boot, by the clock that systemd uses.
 #[derive(Clone, Copy, PartialEq, PartialOrd)]
 pub(super) struct MonotonicTime(Duration);
@@ -98,20 +103,31 @@ impl UnitState {
         may_end && self.get("RemainAfterExit") == "no" && self.get("TriggeredBy").contains(".timer")
     }
 
-    /// The sockets that start the unit.
-    pub(super) fn sockets(&self) -> impl Iterator<Item = String> {
-        self.units("TriggeredBy").filter(|name| name.ends_with(".socket"))
+    /// The sockets and path units that start the unit.
+    pub(super) fn triggers(&self) -> impl Iterator<Item = String> {
+        self.units("TriggeredBy").filter(|name| is_trigger(name))
     }
 
-    /// A socket fails when its unit keeps failing. The unit then runs without it, and gets no requests.
-    pub(super) async fn failed_sockets(&self) -> Vec<String> {
+    /// A trigger fails when its unit keeps failing. The unit then runs without it, and gets no requests.
+    pub(super) async fn failed_triggers(&self) -> Vec<String> {
         let mut failed = Vec::new();
-        for socket in self.sockets() {
-            if Self::of(&socket).await.is_some_and(|state| state.get("ActiveState") == "failed") {
-                failed.push(socket);
+        for trigger in self.triggers() {
+            if Self::of(&trigger).await.is_some_and(|state| state.get("ActiveState") == "failed") {
+                failed.push(trigger);
             }
         }
         failed
+    }
+
+    /// Whether the next request starts the unit, so that it is idle rather than stopped.
+    pub(super) async fn has_listening_socket(unit: &str) -> bool {
+        let triggers = Self::of(unit).await.map_or_default(|state| Vec::from_iter(state.triggers()));
+        for socket in triggers.iter().filter(|name| name.ends_with(".socket")) {
+            if Self::of(socket).await.is_some_and(|state| state.is_up()) {
+                return true;
+            }
+        }
+        false
     }
 
     pub(super) fn is_enabled(&self) -> bool {
