@@ -131,15 +131,14 @@ impl<'a> Revocation<'a> {
             unfinished_parts.push(erasure);
         }
 
-        let mut verdict = match Verdict::combine(&revoked, unfinished_parts) {
-            Some(unfinished) => unfinished,
-            None => {
-                leftovers::awaited_manager(inputs, self.secret_id, &revoked).unwrap_or_else(|| self.success(inputs))
-            }
-        };
-        if !verdict.is_under_way() {
-            leftovers::add_warnings(&mut verdict, inputs, self.secret_id, self.version);
+        let mut verdict = Verdict::combine(&revoked, unfinished_parts).unwrap_or_else(|| self.success(inputs));
+        if verdict.is_under_way() {
+            return verdict;
         }
+        if let Some(waiting) = leftovers::awaited_manager(inputs, self.secret_id, &revoked) {
+            return waiting;
+        }
+        leftovers::add_warnings(&mut verdict, inputs, self.secret_id, self.version);
         verdict
     }
 

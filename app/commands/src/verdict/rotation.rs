@@ -148,10 +148,7 @@ fn judge_delivered(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdi
         return Verdict::under_way(format!("{achieved}; checking who still has the old value"), READERS_TIMEOUT);
     }
 
-    if erases_old
-        && cleanup_failure.is_none()
-        && let Some(verdict) = leftovers::awaited_manager(inputs, secret_id, &achieved)
-    {
+    if erases_old && let Some(verdict) = leftovers::awaited_manager(inputs, secret_id, &achieved) {
         return verdict;
     }
 

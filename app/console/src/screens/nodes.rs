@@ -104,7 +104,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, id: &str) {
 fn draw_manager(canvas: &mut Canvas<'_>, area: Rect, model: &Model, node: &Node) {
     let node_details = raft::manager_details(model, &selection::current(model)).unwrap_or_else(|| summary(model, node));
     let area = details::draw(canvas, area, &node_details);
-    let tolerance = raft::fault_tolerance(&model.cluster);
+    let tolerance = raft::fault_tolerance(model);
     let area = list::draw_static(canvas, area, "All managers", tolerance, &raft::managers_table(model));
     let text = "This node runs no tasks. A manager stores every secret encrypted. Press 3 to see the keys, or 2 to \
         see the Raft log.";

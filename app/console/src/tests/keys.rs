@@ -327,3 +327,12 @@ fn every_part_is_drawn_at_every_size() {
         }
     }
 }
+
+#[test]
+fn a_former_manager_does_not_count_as_an_empty_worker() {
+    let mut view = cluster();
+    let node = wardroom_view::members::workers(&view).next().unwrap().clone();
+    let machine = wardroom_api::v1::SuspectMachine { node_id: node.id, ..Default::default() };
+    view.cluster.as_mut().unwrap().suspect_machines.push(machine);
+    assert_eq!(opens(&view, &node.hostname), Opens::Unknown);
+}

@@ -47,9 +47,12 @@ fn describe_last_known_state(view: &ClusterView, node: &Node) -> String {
         .filter(|file| !file.secret_name.starts_with(CONFIG) && !Evidence::of_file(view, file).is_confirmed())
         .partition(|file| evidence::was_held(file));
 
+    let suspect = copies::suspect_machines(view).find(|machine| machine.node_id == node.id);
     let mut parts = Vec::new();
     if held.is_empty() && !Capabilities::of(view).confirms_erasures {
         parts.push("Docker lists no task with secrets there, but may have forgotten some".to_owned());
+    } else if let Some(machine) = suspect.filter(|_| held.is_empty()) {
+        parts.push(format!("any secret may still be in {}", machine.location));
     } else if held.is_empty() {
         parts.push("it had no secrets when it last reported".to_owned());
     } else {

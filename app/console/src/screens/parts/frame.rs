@@ -122,7 +122,9 @@ fn manager_status(model: &Model, is_wide: bool) -> Text {
     // Just after the console has connected, the state of some managers is unknown. That is not shown as a problem.
     let quorum = Quorum::of(&model.cluster);
     let reachable = count_of_total(quorum.reachable, quorum.voters, "manager", is_wide);
-    if model.cluster.has_lost_quorum() {
+    if matches!(model.link, Link::Stale { .. }) {
+        dim(symbol::UNKNOWN) + plain(reachable)
+    } else if model.cluster.has_lost_quorum() {
         bad(format!("{} no quorum,{reachable}", symbol::BAD))
     } else if !quorum.has_leader && quorum.unknown == 0 {
         bad(format!("{} no leader,", symbol::BAD)) + plain(reachable)

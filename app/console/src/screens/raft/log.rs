@@ -74,7 +74,7 @@ pub fn draw(canvas: &mut Canvas<'_>, area: Rect, model: &Model, logs: &Logs<'_>,
     // The note on how many managers may fail goes next to the legend if it fits there. That leaves the title line free
     // to explain when an entry counts as committed.
     let is_spacious = density == Density::Spacious;
-    let tolerance = fault_tolerance(&model.cluster);
+    let tolerance = fault_tolerance(model);
     let full_legend_width = legend(logs, WIDEST_CELL, usize::MAX).width();
     let is_tolerance_in_footer = is_spacious && full_legend_width + LEGEND_GAP + tolerance.width() <= wrap_width(area);
     let note = if let Some(list) = model.list(ListId::Managers)

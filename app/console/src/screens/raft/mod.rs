@@ -99,7 +99,7 @@ fn draw_without_logs(canvas: &mut Canvas<'_>, area: Rect, model: &Model) {
     let managers_height = Height::between(table_height(1), list::full_height(model, ListId::Managers));
     let [managers_area, log_area, changes_area] =
         split_by_heights(area, [managers_height, Height::exact(MIN_SECTION_HEIGHT), Height::between(0, area.height)]);
-    list::draw(canvas, managers_area, model, ListId::Managers, "Managers", fault_tolerance(&model.cluster));
+    list::draw(canvas, managers_area, model, ListId::Managers, "Managers", fault_tolerance(model));
 
     let reason = if Capabilities::of(&model.cluster).reports_raft_log {
         "no manager has reported its log yet"

@@ -263,7 +263,7 @@ fn worker_thefts(view: &ClusterView) -> Vec<Theft> {
     workers.sort_by_key(|(node, names)| (Reverse(names.len()), Natural(node.hostname.as_str())));
 
     let listed_workers = workers.iter().take(WORKERS_LISTED);
-    let mut thefts: Vec<Theft> = listed_workers.map(|(node, names)| worker_theft(node, names)).collect();
+    let mut thefts: Vec<Theft> = listed_workers.map(|(node, names)| worker_theft(view, node, names)).collect();
     if workers.len() > WORKERS_LISTED {
         for theft in &mut thefts {
             theft.reason =
@@ -293,9 +293,12 @@ fn workers_with_secret_names(view: &ClusterView) -> Vec<(&Node, Vec<&str>)> {
 }
 
 /// Describes what root on a stolen worker could read. `secret_names` are the secrets in the worker's memory.
-fn worker_theft(node: &Node, secret_names: &[&str]) -> Theft {
+fn worker_theft(view: &ClusterView, node: &Node, secret_names: &[&str]) -> Theft {
     let names: Vec<String> = secret_names.iter().map(|name| (*name).to_owned()).collect();
-    let reason = if names.is_empty() {
+    let suspect = copies::suspect_machines(view).find(|machine| machine.node_id == node.id);
+    let reason = if let Some(machine) = suspect {
+        format!("Any secret may still be in {}.", machine.location)
+    } else if names.is_empty() {
         "This node holds no secrets now, but will receive those of any task placed on it.".to_owned()
     } else {
         format!("Root on this node can read the secrets of the node's tasks: {}.", copies::abbreviated_list(&names))
@@ -304,7 +307,7 @@ fn worker_theft(node: &Node, secret_names: &[&str]) -> Theft {
     Theft {
         item: StolenItem::Worker(node.id.clone()),
         name: node.hostname.clone(),
-        opens: Opens::Exactly(names.len()),
+        opens: if suspect.is_some() { Opens::Unknown } else { Opens::Exactly(names.len()) },
         reason,
         fix: TheftAdvice::after_theft("Remove the node, then rotate the secrets it held.", command),
     }

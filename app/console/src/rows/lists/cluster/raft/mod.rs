@@ -3,13 +3,12 @@
 pub mod entries;
 pub mod logs;
 
-use wardroom_api::ClusterView;
 use wardroom_api::v1::LogStatus;
 use wardroom_view::managers::{LAG_WARNING_ENTRIES, Manager, Quorum, managers};
 use wardroom_view::{Capabilities, format, keys, members, time};
 
 use crate::input::{Code, key};
-use crate::model::{ListId, Model};
+use crate::model::{Link, ListId, Model};
 use crate::operations::OperationId;
 use crate::rows::binding::{Action, Binding, NO_KEY};
 use crate::rows::details::{Details, Properties};
@@ -235,8 +234,11 @@ fn manager_properties(model: &Model, manager: &Manager<'_>) -> Properties<'stati
 }
 
 /// Says how many managers may fail before the cluster loses its quorum and stops accepting changes.
-pub fn fault_tolerance(view: &ClusterView) -> Text {
-    let quorum = Quorum::of(view);
+pub fn fault_tolerance(model: &Model) -> Text {
+    if matches!(model.link, Link::Stale { .. }) {
+        return dim(format!("{} unknown without a connection", symbol::UNKNOWN));
+    }
+    let quorum = Quorum::of(&model.cluster);
     let Quorum { reachable, voters, stalled, .. } = quorum;
     // A stalled manager is reachable but accepts no log entries. The quorum needs a leader as well as a majority.
     let has_working_majority = reachable.saturating_sub(stalled) * 2 > voters;
