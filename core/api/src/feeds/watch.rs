@@ -3,16 +3,20 @@
 
 use std::future::Future;
 use std::pin::Pin;
+use std::time::Duration;
 
 use tokio::time::Sleep;
 use tonic::{Request, Streaming};
 
 use super::BACKOFF;
 use crate::backoff::Backoff;
-use crate::call_error::CallError;
+use crate::call_error::{CallError, CallKind};
 use crate::channel::{CALL_DEADLINE, with_timeout};
 use crate::client::Client;
 use crate::v1::{Kind, WatchMessage, WatchRequest, watch_message};
+
+/// Each denial is an audit record, so a forgotten console would otherwise push all others out of the log.
+const DENIED_BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_hours(1));
 
 #[derive(Clone, Debug, PartialEq)]
 #[allow(clippy::large_enum_variant, reason = "one exists at a time, and nearly all are messages")]
@@ -34,6 +38,7 @@ pub struct WatchFeed {
     /// The Raft index after which a reopened stream continues. With 0, the stream begins with a snapshot.
     resume_index: u64,
     backoff: Backoff,
+    denied_backoff: Backoff,
     stage: Stage,
 }
 
@@ -63,6 +68,7 @@ impl WatchFeed {
             summary_first: false,
             resume_index: 0,
             backoff: BACKOFF,
+            denied_backoff: DENIED_BACKOFF,
             stage: Stage::Idle,
         }
     }
@@ -149,7 +155,8 @@ impl WatchFeed {
 
     /// Starts the pause before the next attempt, and returns the event that reports the lost stream.
     fn schedule_retry(&mut self, reason: CallError) -> FeedEvent {
-        let pause = self.backoff.record_failure();
+        let is_denied = reason.kind() == CallKind::PermissionDenied;
+        let pause = if is_denied { self.denied_backoff.record_failure() } else { self.backoff.record_failure() };
         self.stage = Stage::Waiting(Box::pin(tokio::time::sleep(pause)));
         FeedEvent::Lost(reason)
     }
@@ -161,6 +168,7 @@ impl WatchFeed {
     /// that we have not received yet, and resuming from it would skip them.
     fn record_progress(&mut self, message: &WatchMessage) {
         self.backoff.reset();
+        self.denied_backoff.reset();
         let is_summary = match &message.body {
             Some(watch_message::Body::Snapshot(snapshot)) => snapshot.left_out.is_some(),
             Some(watch_message::Body::Changes(_)) => false,
