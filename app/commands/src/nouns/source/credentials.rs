@@ -275,8 +275,8 @@ fn vault_certificate_paths(add: &SourceAdd, env_var: EnvVar<'_>) -> Option<(Path
 /// A profile of the `aws` command, with the content of the two files that can define it.
 struct AwsProfile<'a> {
     name: Text,
-    /// Whether the user has chosen the profile with `--profile`.
-    is_explicit: bool,
+    /// As with `aws`, the environment's keys count unless the user has chosen the profile with `--profile`.
+    uses_environment: bool,
     credentials_file: Text,
     config_file: Text,
     env_var: EnvVar<'a>,
@@ -284,12 +284,12 @@ struct AwsProfile<'a> {
 
 impl<'a> AwsProfile<'a> {
     fn load(add: &SourceAdd, env_var: EnvVar<'a>, input: &Input) -> Self {
-        let name = option_or(add.profile.as_deref(), || env_var(&["AWS_PROFILE"]));
+        let name = option_or(add.profile.as_deref(), || env_var(&["AWS_DEFAULT_PROFILE", "AWS_PROFILE"]));
         let credentials_file = read_client_file("AWS_SHARED_CREDENTIALS_FILE", ".aws/credentials", env_var, input);
         let config_file = read_client_file("AWS_CONFIG_FILE", ".aws/config", env_var, input);
         Self {
             name: name.unwrap_or_else(|| to_text("default")),
-            is_explicit: add.profile.is_some(),
+            uses_environment: add.profile.is_none() && env_var(&["AWS_ACCESS_KEY_ID"]).is_some(),
             credentials_file: credentials_file.unwrap_or_default(),
             config_file: config_file.unwrap_or_default(),
             env_var,
@@ -309,15 +309,9 @@ impl<'a> AwsProfile<'a> {
         aws_file_value(&self.config_file, name, key)
     }
 
-    /// Looks up a credential in the environment, and then in the profile. As with `aws`, the environment is ignored if
-    /// the profile was chosen explicitly.
+    /// Looks up a part of the credentials. All parts come from one place, because they only work together.
     fn credential(&self, variable_name: &str, key: &str) -> Option<Text> {
-        if !self.is_explicit
-            && let Some(value) = (self.env_var)(&[variable_name])
-        {
-            return Some(value);
-        }
-        self.setting(key)
+        if self.uses_environment { (self.env_var)(&[variable_name]) } else { self.setting(key) }
     }
 
     /// Fails if the AWS profile sets one of `keys`. Each of these keys selects a login method, such as single sign-on,
@@ -355,8 +349,7 @@ fn configure_aws(
 
     // If a profile names a role or a single sign-on, `aws` ignores the profile's access keys. We can't use those login
     // methods, so we refuse instead of silently using different credentials.
-    let uses_environment = !profile.is_explicit && env_var(&["AWS_ACCESS_KEY_ID"]).is_some();
-    if !uses_environment {
+    if !profile.uses_environment {
         profile.refuse_unsupported(&["role_arn", "sso_session", "sso_start_url"])?;
     }
     let access_key = profile.credential("AWS_ACCESS_KEY_ID", "aws_access_key_id");

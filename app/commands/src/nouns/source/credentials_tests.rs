@@ -65,6 +65,9 @@ fn aws_logins_come_from_variables_and_profiles() {
     assert_eq!(keys(&definition_for("a aws-sm", &environment).unwrap()), "r X Y -");
     assert_eq!(keys(&definition_for("a aws-sm --profile ci", &[home]).unwrap()), "eu-west-1 C D= E");
     assert_eq!(keys(&definition_for("a aws-ssm --profile ci --region q", &environment).unwrap()), "q C D= E");
+    let chosen = [home, ("AWS_DEFAULT_PROFILE", "ci"), ("AWS_SESSION_TOKEN", "stale")];
+    assert_eq!(keys(&definition_for("a aws-sm", &chosen).unwrap()), "eu-west-1 C D= E");
+    assert_eq!(keys(&definition_for("a aws-sm", &[&chosen[..2], &environment].concat()).unwrap()), "r X Y -");
     assert_eq!(definition_for("a aws-sm", &[home]).err().unwrap(), "--region is required");
 }
 
