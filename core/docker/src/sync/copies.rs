@@ -449,6 +449,9 @@ fn why_not_removed(docker: &EngineObjects, service: &Service, revoked_ids: &[Str
     }
     let mut tasks = docker.tasks_of(&service.id).filter(|task| task.has_container() && docker.is_on_ready_node(task));
     let task = tasks.find(|task| task.should_run() && task.has_any_version(revoked_ids))?;
+    if let Some(obstacle @ deployments::Obstacle::PausedNode { .. }) = deployments::find_obstacle(docker, service) {
+        return Some(format!("{} {obstacle}", service.spec.name));
+    }
     let version_id = revoked_ids.iter().find(|id| task.has_version(id))?;
     Some(held_secrets::why_still_running(docker, task, version_id))
 }
