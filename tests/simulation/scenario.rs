@@ -52,6 +52,8 @@ pub(crate) const ONCE_FAILED: &[(Scenario, &[u64])] = &[
     (Scenario::ForcedRemoval, &[1_799_092_376_496]),
     // A leader that stepped down never did the purge that it had postponed.
     (Scenario::ForcedRemoval, &[1_799_407_178_709]),
+    // A rollback waited for a task that a paused update held at a still earlier version.
+    (Scenario::ForcedRemoval, &[1_799_526_577_006]),
 ];
 
 impl Scenario {
