@@ -54,9 +54,6 @@ pub(super) fn add_hook_step(
              new one, or see `wardroom help machines` to do without it"
         );
         plan.add_check(CheckLevel::Warn, text);
-    } else if let Some(target) = missing.first().filter(|_| hook.restarts()) {
-        let text = format!("{name}{OUTAGE}it lacks the revoked {target}: its units stop on all machines");
-        plan.add_check(CheckLevel::Warn, text);
     }
     if proto.has_unchecked_hook() {
         let monitor = format_duration(spec.update.monitor_ms);
