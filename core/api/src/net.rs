@@ -95,7 +95,9 @@ mod tests {
 
     #[tokio::test]
     async fn connecting_to_a_closed_port_fails() {
-        let address = TcpNet.bind("127.0.0.1:0").await.unwrap().address();
-        assert!(TcpNet.connect(&address).await.is_err());
+        // A socket that is bound but does not listen keeps other tests from getting the port.
+        let socket = tokio::net::TcpSocket::new_v4().unwrap();
+        socket.bind("127.0.0.1:0".parse().unwrap()).unwrap();
+        assert!(TcpNet.connect(&socket.local_addr().unwrap().to_string()).await.is_err());
     }
 }

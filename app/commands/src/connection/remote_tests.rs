@@ -4,6 +4,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::net::TcpListener;
 use wardroom_ca::{Clock, IssueRequest, ManualClock, NODE_LIFETIME, Role, Root};
 use wardroom_keys::SeededRandom;
+use wardroom_workbench::ports::reserved_address;
 
 use super::*;
 
@@ -53,11 +54,6 @@ async fn serve(tls: NodeTls) -> String {
     address
 }
 
-async fn refused_port() -> String {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    listener.local_addr().unwrap().to_string()
-}
-
 async fn why(tls: &NodeTls, managers: &[String]) -> ConnectFailure {
     let failures = connect_to_any(tls, managers).await.err().expect("no manager should answer");
     combine_failures("wardroom://x", tls, &failures)
@@ -68,7 +64,7 @@ async fn the_first_manager_that_answers_is_used() {
     let cluster = Cluster::new(1);
     let unreachable = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let managers = [
-        refused_port().await,
+        reserved_address(),
         unreachable.local_addr().unwrap().to_string(),
         serve(cluster.tls("m1", Role::Manager, Duration::ZERO)).await,
     ];
@@ -79,7 +75,7 @@ async fn the_first_manager_that_answers_is_used() {
 #[tokio::test]
 async fn a_manager_of_another_cluster_is_refused() {
     let other = serve(Cluster::new(2).tls("m1", Role::Manager, Duration::ZERO)).await;
-    let failure = why(&Cluster::new(1).operator(), &[other, refused_port().await]).await;
+    let failure = why(&Cluster::new(1).operator(), &[other, reserved_address()]).await;
     assert!(failure.cause.contains("is intercepted"), "{failure:?}");
     assert!(failure.cause.contains("connection refused"), "each failure is named: {failure:?}");
     assert!(failure.hint.contains("do not continue"), "the most serious error determines the hint: {failure:?}");
@@ -117,7 +113,7 @@ async fn expired_certificates_of_operator_and_manager_have_different_errors() {
     let long_ago = NODE_LIFETIME + Duration::from_secs(60);
     let expired = cluster.tls("ada", Role::Viewer, long_ago);
     let manager = serve(cluster.tls("m1", Role::Manager, Duration::ZERO)).await;
-    let failure = why(&expired, &[manager, refused_port().await]).await;
+    let failure = why(&expired, &[manager, reserved_address()]).await;
     assert!(failure.cause.starts_with("your certificate expired at 2"), "{failure:?}");
 
     let manager = serve(cluster.tls("m1", Role::Manager, long_ago)).await;
@@ -127,7 +123,7 @@ async fn expired_certificates_of_operator_and_manager_have_different_errors() {
 
 #[tokio::test]
 async fn a_closed_port_is_reported() {
-    let failure = why(&Cluster::new(1).operator(), &[refused_port().await]).await;
+    let failure = why(&Cluster::new(1).operator(), &[reserved_address()]).await;
     assert_eq!(failure.to_string(), "cannot connect to wardroom://x: connection refused");
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap().to_string();
