@@ -9,7 +9,7 @@ use tokio::runtime::Runtime;
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 use tonic::transport::Channel;
-use wardroom_api::{Client, Net, TcpNet, v1};
+use wardroom_api::{Client, Keepalive, Net, TcpNet, v1};
 use wardroom_ca::{ExpectPeer, NodeTls};
 use wardroom_engine::Engine;
 
@@ -41,7 +41,7 @@ impl Store {
     pub(crate) fn wardroom(address: &str, tls: &NodeTls) -> Self {
         let address = address.to_owned();
         let tls = tls.clone();
-        Self::Wardroom(Client::with_connector(address.clone(), move || {
+        Self::Wardroom(Client::with_connector(address.clone(), Keepalive::Off, move || {
             let address = address.clone();
             let tls = tls.clone();
             async move { tls.connect(TcpNet.connect(&address).await?, ExpectPeer::AnyManager).await }

@@ -39,7 +39,7 @@ const PING_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Whether a channel notices by itself that the other end hangs or is cut off.
 #[derive(Clone, Copy)]
-pub(crate) enum Keepalive {
+pub enum Keepalive {
     /// The other end is in this process, or wardroom's own heartbeats detect its loss sooner.
     Off,
     /// The connection is closed after [`CALL_DEADLINE`] of silence. A quiet stream would otherwise look current.

@@ -44,35 +44,14 @@ impl Client {
     pub fn unix(path: impl Into<PathBuf>) -> Self {
         let path = path.into();
         let address = format!("unix://{}", path.display());
-        Self::of_other_process(address, move || {
+        Self::with_connector(address, Keepalive::Pings, move || {
             let path = path.clone();
             async move { UnixStream::connect(&path).await.map_err(|error| socket_failure(&path, &error)) }
         })
     }
 
     /// Returns a client that connects with `connector`. `address` is only used to identify the manager in messages.
-    pub fn with_connector<C, F, S, E>(address: impl Into<Arc<str>>, connector: C) -> Self
-    where
-        C: Fn() -> F + Clone + Send + Sync + 'static,
-        F: Future<Output = Result<S, E>> + Send + 'static,
-        S: Duplex + 'static,
-        E: std::error::Error + Send + Sync + 'static,
-    {
-        Self::new(address, connector, Keepalive::Off)
-    }
-
-    /// Like [`Self::with_connector`], but a stream breaks if the manager hangs or is cut off.
-    pub fn of_other_process<C, F, S, E>(address: impl Into<Arc<str>>, connector: C) -> Self
-    where
-        C: Fn() -> F + Clone + Send + Sync + 'static,
-        F: Future<Output = Result<S, E>> + Send + 'static,
-        S: Duplex + 'static,
-        E: std::error::Error + Send + Sync + 'static,
-    {
-        Self::new(address, connector, Keepalive::Pings)
-    }
-
-    fn new<C, F, S, E>(address: impl Into<Arc<str>>, connector: C, keepalive: Keepalive) -> Self
+    pub fn with_connector<C, F, S, E>(address: impl Into<Arc<str>>, keepalive: Keepalive, connector: C) -> Self
     where
         C: Fn() -> F + Clone + Send + Sync + 'static,
         F: Future<Output = Result<S, E>> + Send + 'static,
@@ -106,7 +85,7 @@ impl Client {
             let address = address.clone();
             move || connect_in_memory(sender.clone(), address.clone())
         };
-        (Self::with_connector(address, connector), incoming)
+        (Self::with_connector(address, Keepalive::Off, connector), incoming)
     }
 
     /// The address of the manager, as shown to users.

@@ -41,6 +41,7 @@ pub use call_error::{
     CallError, CallKind, Cause, Condition, LEFT_BEHIND, LOCKED, NO_LEADER, NOT_LEADER, ObjectKind, Obstacle, WRONG_KEY,
     cause_at_source, is_not_leader, not_on_docker_swarm, source_error,
 };
+pub use channel::Keepalive;
 pub use client::{CallFuture, Client};
 pub use encoded::list::EncodedList;
 pub use feeds::log::LogFeed;

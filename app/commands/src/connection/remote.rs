@@ -11,7 +11,7 @@ use futures_util::stream::FuturesUnordered;
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::time::{Instant, timeout_at};
 use wardroom_api::channel::ConnectFailure;
-use wardroom_api::{BoxStream, Client, Net, TcpNet};
+use wardroom_api::{BoxStream, Client, Keepalive, Net, TcpNet};
 use wardroom_ca::{Bundle, ExpectPeer, HandshakeError, NodeTls, PeerRefusal, SystemClock};
 use wardroom_report::Report;
 
@@ -32,7 +32,7 @@ pub fn client(managers: &[String], bundle: &Path) -> Result<Client, Report> {
     let managers: Arc<[String]> = managers.into();
     let address = format!("wardroom://{}", managers.join(","));
     let address_for_errors: Arc<str> = address.as_str().into();
-    Ok(Client::of_other_process(address, move || {
+    Ok(Client::with_connector(address, Keepalive::Pings, move || {
         let tls = tls.clone();
         let managers = Arc::clone(&managers);
         let address = Arc::clone(&address_for_errors);

@@ -5,8 +5,8 @@ use std::io;
 
 use tokio::net::UnixStream;
 use tokio::sync::mpsc;
-use wardroom_api::Client;
 use wardroom_api::channel::ConnectFailure;
+use wardroom_api::{Client, Keepalive};
 use wardroom_manager::LocalConnection;
 
 use crate::server::local_server::{self, ConnectionQueue};
@@ -18,7 +18,8 @@ use crate::server::local_server::{self, ConnectionQueue};
 pub fn open(address: String) -> (Client, ConnectionQueue) {
     let queue = local_server::connection_queue();
     let sender = queue.sender.clone();
-    let client = Client::with_connector(address.clone(), move || connect(sender.clone(), address.clone()));
+    let client =
+        Client::with_connector(address.clone(), Keepalive::Off, move || connect(sender.clone(), address.clone()));
     (client, queue)
 }
 

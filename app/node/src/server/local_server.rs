@@ -12,7 +12,7 @@ use tokio_util::sync::CancellationToken;
 use tonic::service::Routes;
 use wardroom_agent::executor::LocalEngine;
 use wardroom_api::channel::ConnectFailure;
-use wardroom_api::{Client, EngineHost};
+use wardroom_api::{Client, EngineHost, Keepalive};
 use wardroom_docker::api::Access;
 use wardroom_manager::{LocalConnection, LocalUser, serve_local};
 use wardroom_report::Report;
@@ -142,7 +142,9 @@ async fn serve_docker(
             user.is_admitted_by_group = false;
         }
         let api_queue = api_queue.clone();
-        let client = Client::with_connector("docker.sock", move || connect_in_memory(api_queue.clone(), user.clone()));
+        let client = Client::with_connector("docker.sock", Keepalive::Off, move || {
+            connect_in_memory(api_queue.clone(), user.clone())
+        });
         tokio::spawn(wardroom_docker::api::serve_connection(stream, client, engine.clone(), access));
     }
 }
