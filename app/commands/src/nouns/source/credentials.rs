@@ -240,15 +240,19 @@ fn configure_vault(
     set_optional(definition, Key::Namespace, namespace);
     set_optional(definition, Key::KvVersion, add.kv.as_deref().map(to_text));
 
+    // Next to other credentials, the certificate only serves for TLS.
+    if let Some((certificate_path, key_path)) = vault_certificate_paths(add, env_var) {
+        let certificate = text_file::read(&certificate_path, input)?;
+        let key = text_file::read(&key_path, input)?;
+        definition.set(Key::Certificate, Zeroizing::new(format!("{}\n{}", certificate.as_str(), key.as_str())));
+    }
     if let (Some(role), Some(path)) = (&add.role_id, &add.secret_id_file) {
         definition.set(Key::RoleId, to_text(role));
         definition.set(Key::SecretId, text_file::read(path, input)?);
     } else if let Some(path) = &add.token_file {
         definition.set(Key::Token, text_file::read(path, input)?);
-    } else if let Some((certificate_path, key_path)) = vault_certificate_paths(add, env_var) {
-        let certificate = text_file::read(&certificate_path, input)?;
-        let key = text_file::read(&key_path, input)?;
-        definition.set(Key::Certificate, Zeroizing::new(format!("{}\n{}", certificate.as_str(), key.as_str())));
+    } else if definition.get(Key::Certificate).is_some() {
+        return Ok(());
     } else if let Some(token) = env_var(&["VAULT_TOKEN", "BAO_TOKEN"]) {
         definition.set(Key::Token, token);
     } else if let Some(token) = read_home_file(".vault-token", env_var, input) {
@@ -340,7 +344,10 @@ fn configure_aws(
     };
     definition.set(Key::Region, region);
     if add.endpoint.is_none() {
-        set_optional(definition, Key::Endpoint, env_var(&["AWS_ENDPOINT_URL"]));
+        let of_service =
+            if add.kind == Kind::AwsSm { "AWS_ENDPOINT_URL_SECRETS_MANAGER" } else { "AWS_ENDPOINT_URL_SSM" };
+        let endpoint = env_var(&[of_service, "AWS_ENDPOINT_URL"]).or_else(|| profile.setting("endpoint_url"));
+        set_optional(definition, Key::Endpoint, endpoint);
     }
     // With `--role`, the managers use their own AWS role, so no keys are needed.
     if add.role.is_some() {
@@ -351,11 +358,14 @@ fn configure_aws(
     // methods, so we refuse instead of silently using different credentials.
     if !profile.uses_environment {
         profile.refuse_unsupported(&["role_arn", "sso_session", "sso_start_url"])?;
+        // These take precedence over the keys in the config file, but not over those in the credentials file.
+        if aws_file_value(&profile.credentials_file, &profile.name, "aws_access_key_id").is_none() {
+            profile.refuse_unsupported(&["credential_process", "login_session"])?;
+        }
     }
     let access_key = profile.credential("AWS_ACCESS_KEY_ID", "aws_access_key_id");
     let secret_key = profile.credential("AWS_SECRET_ACCESS_KEY", "aws_secret_access_key");
     let (Some(access_key), Some(secret_key)) = (access_key, secret_key) else {
-        profile.refuse_unsupported(&["credential_process", "login_session"])?;
         let name = profile.name.as_str();
         return Err(Report::usage(format!("no AWS credentials were found in the environment or in profile {name}"))
             .hint(

@@ -37,6 +37,9 @@ fn vault_logins_come_from_its_variables_and_files() {
     );
     let definition = definition_for("v vault --endpoint https://w --kv 1", &[home, ("BAO_TOKEN", "t")]).unwrap();
     assert_eq!((definition.get(Key::KvVersion), definition.get(Key::Token)), (Some("1"), Some("t")));
+    let line = "v vault --endpoint https://w --token-file F --cert-file F --key-file F";
+    let definition = definition_for(&line.replace('F', &format!("{}/.vault-token", home.1)), &[]).unwrap();
+    assert!(definition.get(Key::Token).is_some() && definition.get(Key::Certificate).is_some());
     assert_eq!(definition_for("v vault", &[home]).err().unwrap(), "--endpoint is required");
     assert_eq!(definition_for("v vault --endpoint https://w", &[]).err().unwrap(), "no Vault credentials were found");
     for (line, address) in [("v vault --endpoint http://u:PW@w", "x"), ("v vault", "https://u:PW@w")] {
@@ -69,6 +72,11 @@ fn aws_logins_come_from_variables_and_profiles() {
     assert_eq!(keys(&definition_for("a aws-sm", &chosen).unwrap()), "eu-west-1 C D= E");
     assert_eq!(keys(&definition_for("a aws-sm", &[&chosen[..2], &environment].concat()).unwrap()), "r X Y -");
     assert_eq!(definition_for("a aws-sm", &[home]).err().unwrap(), "--region is required");
+    let endpoints = [home, ("AWS_ENDPOINT_URL", "https://all"), ("AWS_ENDPOINT_URL_SSM", "https://ssm")];
+    for (kind, expected) in [("aws-ssm", "https://ssm"), ("aws-sm", "https://all")] {
+        let definition = definition_for(&format!("a {kind} --profile ci"), &endpoints).unwrap();
+        assert_eq!(definition.get(Key::Endpoint), Some(expected));
+    }
 }
 
 #[test]
@@ -76,7 +84,8 @@ fn aws_profiles_without_permanent_keys_are_named_as_not_supported() {
     let home = tempfile::tempdir().unwrap();
     fs::create_dir(home.path().join(".aws")).unwrap();
     let config = "[profile role]\nrole_arn = arn:x\naws_access_key_id = A\naws_secret_access_key = B\n\
-                  [profile sso]\nsso_session = corp\n[profile tool]\ncredential_process = /bin/x\n";
+                  [profile sso]\nsso_session = corp\n[profile tool]\ncredential_process = /bin/x\n\
+                  aws_access_key_id = old\naws_secret_access_key = old\n";
     fs::write(home.path().join(".aws/config"), config).unwrap();
     let set = [("HOME", home.path().to_str().unwrap()), ("AWS_REGION", "r")];
     for (profile, key) in [("role", "role_arn"), ("sso", "sso_session"), ("tool", "credential_process")] {
