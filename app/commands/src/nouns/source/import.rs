@@ -121,7 +121,7 @@ async fn list_locations(from: &str, session: &Session) -> Result<Vec<String>, Re
     if locations.is_empty() || !from.ends_with('/') {
         match location_of_single_value(from, session).await {
             Ok(location) if !locations.contains(&location) => locations.push(location),
-            Err(report) if locations.is_empty() => return Err(report),
+            Err(report) if locations.is_empty() || !may_concern_one_value(&report) => return Err(report),
             _ => {}
         }
     }
