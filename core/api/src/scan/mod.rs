@@ -216,7 +216,18 @@ struct UrlParts<'t> {
 
 impl<'t> UrlParts<'t> {
     fn of(after_scheme: &'t str) -> Self {
-        let (authority, rest) = after_scheme.split_at(after_scheme.find(['/', '?', '#']).unwrap_or(after_scheme.len()));
+        let end_from =
+            |start: usize| after_scheme[start..].find(['/', '?', '#']).map_or(after_scheme.len(), |at| start + at);
+        let mut end = end_from(0);
+        // People leave these characters unescaped in a password. What precedes them then has a colon, but no port.
+        let after_colon = after_scheme[..end].rsplit_once(':').map(|(_, text)| text);
+        let is_cut = |text: &str| {
+            after_scheme[end..].starts_with('#') || !(text.contains(['@', ']']) || text.parse::<u16>().is_ok())
+        };
+        if after_colon.is_some_and(is_cut) {
+            end = after_scheme.rfind('@').map_or(end, end_from);
+        }
+        let (authority, rest) = after_scheme.split_at(end);
         let credentials = authority.rsplit_once('@').map_or("", |(credentials, _host)| credentials);
         let (user, password) = credentials.split_once(':').unwrap_or((credentials, ""));
         Self { user, password, rest }
@@ -338,6 +349,12 @@ mod tests {
             ),
             ("host=db-1.internal port=5432 password='Zq8 vT2mB' sslmode=verify-full", &["Zq8 vT2mB"]),
             ("Server=tcp:db-1,1433;User ID=app_7Kx2;Password=Zq8vT2mB;", &["Zq8vT2mB"]),
+            ("postgres://app:Kq9#Zw6Tm@db-1.internal/shop", &["Kq9#Zw6Tm"]),
+            ("postgres://app:Kq9/Zw6;Tm@db-1.internal:5432/shop", &["Kq9/Zw6;Tm"]),
+            ("https://db-1.internal:8443/login?email=ada@shop.example", &[]),
+            ("host=db-1.internal password='Kq9;Zw6Tm' user=app", &["Kq9;Zw6Tm"]),
+            (r#"Server=db-1.internal;Password="Kq9;Z=w6Tm";User ID=app"#, &["Kq9;Z=w6Tm"]),
+            ("Server=db-1.internal;PWD={Kq9;Z=w6Tm};UID=app", &["Kq9;Z=w6Tm"]),
             ("requirepass \"Xk9#mP2@vL7;\"\n", &["Xk9#mP2@vL7;"]),
             ("app:Kq9#Zw6/Tm@tcp(db)/shop", &["Kq9#Zw6/Tm", "app:Kq9#Zw6/Tm@tcp(db)/shop"]),
             ("DB_HOST=db-1.internal\nexport API_TOKEN=\"Zq8vT2mB\"\n", &["Zq8vT2mB"]),

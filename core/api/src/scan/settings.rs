@@ -191,12 +191,12 @@ fn split_settings<'t>(default_name: &'t str, line: &'t str) -> Vec<(&'t str, &'t
         });
         return settings.collect();
     }
-    let separator = if line.contains(';') { ';' } else { ' ' };
+    let separator = if separator_indexes(line, ';').is_empty() { ' ' } else { ';' };
 
     // A value may contain the separator, so split the line only where another setting follows.
     let mut parts = Vec::new();
     let mut part_start = 0;
-    for (index, _) in line.match_indices(separator) {
+    for index in separator_indexes(line, separator) {
         if starts_with_setting(&line[index + 1..], separator) {
             parts.push(&line[part_start..index]);
             part_start = index + 1;
@@ -206,6 +206,22 @@ fn split_settings<'t>(default_name: &'t str, line: &'t str) -> Vec<(&'t str, &'t
 
     let trimmed_parts = parts.into_iter().map(|part| part.trim_end_matches(separator));
     trimmed_parts.map(|part| parse_setting(part).unwrap_or((default_name, part))).collect()
+}
+
+/// Where `separator` occurs outside of quoted values.
+fn separator_indexes(line: &str, separator: char) -> Vec<usize> {
+    let (mut indexes, mut closing_quote, mut previous) = (Vec::new(), None, ' ');
+    for (index, character) in line.char_indices() {
+        match (closing_quote, character) {
+            (Some(quote), _) if character == quote => closing_quote = None,
+            (None, '"' | '\'') if previous == '=' => closing_quote = Some(character),
+            (None, '{') if previous == '=' => closing_quote = Some('}'),
+            (None, _) if character == separator => indexes.push(index),
+            _ => {}
+        }
+        previous = character;
+    }
+    indexes
 }
 
 /// The quoted text that follows the quoted name of a password, as in Python's dictionaries and in PHP.
@@ -263,6 +279,8 @@ pub(super) fn parse_setting(text: &str) -> Option<(&str, &str)> {
     let is_valid_name = !name.is_empty() && is_alphanumeric_or(name, "_-. ");
     // If the value is empty or has only equals signs, the text is probably base64 with its padding.
     let has_value = !value.trim_matches('=').is_empty();
+    // ODBC quotes with braces.
+    let value = value.strip_prefix('{').and_then(|value| value.strip_suffix('}')).unwrap_or(value);
     (is_valid_name && has_value).then(|| (name, value.trim_matches(['"', '\''])))
 }
 
