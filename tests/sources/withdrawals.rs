@@ -283,6 +283,14 @@ fn no_password_expires_while_a_rotation_waits_for_a_proof_or_after_rotations_are
 }
 
 #[test]
+fn a_source_is_removed_only_after_the_expiry_of_its_last_password() {
+    let Some(site) = Site::or_skip("a removed source", " --expire-accounts") else { return };
+    site.demo.line("secret update --rotate-off db").ok();
+    site.demo.line("source rm pg").ok();
+    assert_eq!(site.server.sql("SELECT rolvaliduntil FROM pg_roles WHERE rolname = 'app_1'"), "infinity");
+}
+
+#[test]
 fn a_rotation_right_after_a_rollback_is_rolled_back_too() {
     let Some(site) = Site::or_skip("two rollbacks", "") else { return };
     let program = "grep -q app_2 $WARDROOM_SECRETS_DIR/db && exit 1; exec sleep 999";

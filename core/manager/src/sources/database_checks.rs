@@ -79,7 +79,7 @@ pub(super) async fn keep_checking(context: &Context) {
 }
 
 /// The `SOURCE:ROLE` of each secret's newest account. After a restore, the old cluster may be changing the accounts.
-fn roles(state: &State) -> BTreeMap<SecretId, String> {
+pub(super) fn roles(state: &State) -> BTreeMap<SecretId, String> {
     if !state.supports(Feature::DATABASE_CHECKS) || state.outside_held_since_ms().is_some() {
         return BTreeMap::new();
     }

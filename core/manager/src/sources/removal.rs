@@ -5,14 +5,19 @@ use wardroom_state::State;
 use wardroom_state::model::credential::{CredentialKey, Kind, Use};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::SharedValue;
+use wardroom_state::validate::SOURCE_PREFIX;
 
 use crate::context::Context;
-use crate::sources::{equal_values, identities, uses, withdrawals};
+use crate::sources::requests::source_name;
+use crate::sources::{database_checks, equal_values, expiry, identities, uses, withdrawals};
 use crate::wire::credentials::describe_use;
 use crate::wire::error::Failure;
 
 pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failure> {
     let name = context.replica.read(|state| state.secret_name(id).to_owned());
+    if let Some(source) = name.strip_prefix(SOURCE_PREFIX) {
+        return check_no_password_expires(context, source).await;
+    }
     if let Some((version, text)) = context.replica.read(|state| open_leak(state, id)) {
         return Err(Failure::precondition(format!(
             "{name} v{version} may still work: {text} Then an admin runs `wardroom secret write-off {name}@{version}`"
@@ -52,6 +57,23 @@ pub(crate) async fn check(context: &Context, id: &SecretId) -> Result<(), Failur
         }
     }
     Ok(())
+}
+
+/// After `--rotate-off`, the leader needs the source once more, to remove the expiry of the secret's password.
+async fn check_no_password_expires(context: &Context, source: &str) -> Result<(), Failure> {
+    let find_expiring = |state: &State| {
+        let mut roles = database_checks::roles(state).into_iter();
+        let (id, _) = roles.find(|(id, from)| {
+            source_name(from).eq_ignore_ascii_case(source) && !expiry::postponement_times(state, id).is_empty()
+        })?;
+        Some(state.secret_name(&id).to_owned())
+    };
+    withdrawals::wait_briefly_until(context, |state| find_expiring(state).is_none()).await;
+    let Some(name) = context.replica.read(find_expiring) else { return Ok(()) };
+    Err(Failure::precondition(format!(
+        "source {source} is still needed to keep the password of {name} from expiring; check `wardroom source test \
+         {source}`, or remove {name} if the database is gone"
+    )))
 }
 
 /// The state refuses to forget a key that works, but it would suggest a revocation, because it cannot compare values.

@@ -124,11 +124,13 @@ fn may_current_key_be_revoked(state: &State, secret: &Secret) -> bool {
 fn valid_until_ms(state: &State, secret: &Secret, key: &CredentialKey, now_ms: i64) -> Option<i64> {
     let version = secret.versions.get(&key.version).filter(|version| version.is_old())?;
     let mut replaced_at_ms = version.state_since_ms;
+    let mut has_successor_failed = false;
     for rotation in state.rotations_of(&secret.id) {
         let has_replaced_it = rotation.from == Some(key.version);
         if !rotation.phase.is_final() || (has_replaced_it && state.erases_old(&rotation.id)) {
             return None;
         }
+        has_successor_failed |= has_replaced_it && rotation.phase == RotationPhase::Failed;
         if has_replaced_it || rotation.to == key.version {
             replaced_at_ms = replaced_at_ms.max(rotation.finished_at_ms);
         }
@@ -142,8 +144,17 @@ fn valid_until_ms(state: &State, secret: &Secret, key: &CredentialKey, now_ms: i
     // Older managers cannot record that a rotation needs the account.
     let is_needed =
         !state.supports(Feature::RETIRE_AFTER) || state.account_notes(key).is_some_and(|notes| notes.is_needed);
-    let is_refused = state.database_check(&secret.id).is_some_and(|check| check.refused_version == Some(key.version));
-    if is_needed || is_refused { None } else { earliest(Some(until_ms), rotation_time_ms(state, secret, now_ms)) }
+    let refused = state.database_check(&secret.id).and_then(|check| check.refused_version);
+    if is_needed || refused == Some(key.version) {
+        return None;
+    }
+    let next_rotation_ms = rotation_time_ms(state, secret, now_ms);
+    let may_be_only_working_account = has_successor_failed || (refused.is_some() && refused == secret.current);
+    if may_be_only_working_account {
+        next_rotation_ms.or(Some(until_ms))
+    } else {
+        earliest(Some(until_ms), next_rotation_ms)
+    }
 }
 
 /// Of the things that still use an old database account or key, selects those that are recorded and shown to operators.
@@ -201,7 +212,7 @@ pub(crate) fn uses_of_version(state: &State, secret: &Secret, version: u32, kind
     }
 
     // Keep an old key if the last rotation has failed or the secret has no current version, because it may be the only
-    // key that works. Database accounts do not need this, because a new account is tested before its rotation starts.
+    // key that works. An account cannot wait like this, because the next rotation needs it; see `valid_until_ms`.
     let last_rotation = state.rotations_of(&secret.id).max_by_key(|rotation| rotation.to);
     let last_rotation_failed = last_rotation.is_some_and(|rotation| rotation.phase == RotationPhase::Failed);
     if kind == Kind::Key && (secret.current.is_none() || last_rotation_failed) {

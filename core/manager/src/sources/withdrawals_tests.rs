@@ -3,10 +3,11 @@
 use std::collections::BTreeMap;
 
 use wardroom_state::command::{Command, CredentialChange, MemoryReceipt, RetireChange, Statements, StepResult};
-use wardroom_state::model::credential::{CredentialKey, Identity, Kind, Stage, Use};
+use wardroom_state::model::credential::{CredentialKey, DatabaseCheck, Identity, Kind, Stage, Use};
 use wardroom_state::model::ids::{NodeId, RotationId, SecretId, ServiceId};
 use wardroom_state::model::node::NodeState;
 use wardroom_state::model::rotation::RotationSteer;
+use wardroom_state::model::secret::Schedule;
 use wardroom_state::model::service::{Executor, Mode, OnChange, Reload};
 use wardroom_state::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 
@@ -201,6 +202,21 @@ fn a_credential_stays_valid_for_a_rollback_unless_it_is_erased_or_needed() {
     site.cluster.apply(Command::EraseOld { rotation });
     site.settle();
     site.attempt(3, CLOSED);
+}
+
+#[test]
+fn the_previous_account_stays_valid_until_the_next_rotation_while_the_current_one_is_refused() {
+    let mut site = Site::new(Kind::Account, OnChange::Restart);
+    site.cluster.set_max_age("db", 24 * HOUR_MS);
+    site.cluster.set_schedule("db", Some(Schedule::Follow { from: "pg:app".into(), every_ms: 0 }));
+    site.rotate(2);
+    assert_eq!(site.uses(1), []);
+    let check = DatabaseCheck { refused_version: Some(2), ..DatabaseCheck::default() };
+    let expected = site.cluster.state.secrets()[&db()].version_index;
+    site.change(CredentialChange::NoteCheck { secret: db(), check, expected });
+    assert!(matches!(site.uses(1)[..], [Use::TimeToGoBack { .. }]), "{:?}", site.uses(1));
+    site.change(CredentialChange::NoteNeeded { key: site.key(1) });
+    site.attempt(1, CLOSED);
 }
 
 #[test]
