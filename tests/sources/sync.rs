@@ -80,10 +80,11 @@ fn a_secret_with_a_source_can_only_be_changed_at_the_source() {
     let follows = demo.run(&["secret", "inspect", "line"]).json()[0]["Schedule"].to_string();
     assert!(follows.contains("store:line|trim"), "{follows}");
     assert_eq!(demo.run(&["source", "test", "store:line|trim"]).ok(), "store:line|trim: 5 bytes\n");
-    demo.line("team create shop line store:line*").ok();
-    demo.line("team update shop --rm store:line*")
-        .refused(0, &["gets its new values through line", "--rotate-off line"]);
+    demo.line("team create shop line").refused(0, &["gets its new values through line"]);
+    demo.line("team update shop --add store:line*").ok();
+    demo.line("team update shop --rm store:line*").refused(7, &["would still get", "--rotate-off line"]);
     demo.run(&["secret", "update", "--rotate-off", "line"]).ok();
+    demo.line("team update shop --rm store:line*").ok();
     demo.feed(&["secret", "rotate", "db", "-", "--yes"], b"here")
         .refused(7, &["db is synced from store:db; to get its next value"]);
     demo.run(&["source", "rm", "store"]).refused(7, &["source store is used by db"]);
