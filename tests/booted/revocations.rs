@@ -24,10 +24,7 @@ pub(crate) fn a_revoked_unit_stays_stopped_on_another_machine(m1: &Machine, w1: 
     assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "it needs the files of both services");
     m1.ok(&grant_again.replace("moved", "twin"));
     w1.ok("systemctl is-active moved; test $(stat -L -c %u:%a /run/wardroom/files/moved/moved) = 33:400");
-    assert!(m1.ok("wardroom service rollback moved 2>&1").contains("restart without moved"));
-    assert_eq!(w1.ok("systemctl show -P ActiveState moved"), "inactive", "the previous spec has lost the file");
-    m1.ok("wardroom service rollback moved");
-    w1.ok("systemctl is-active moved");
+    m1.run("wardroom service rollback moved").refused(7, &["lack the revoked moved"]);
 
     // This time, the other machine has last seen the unit running.
     m1.ok("wardroom service update --constraint-rm node.hostname==w1 --constraint-add node.hostname==m1 moved");

@@ -33,6 +33,13 @@ impl State {
         grants.find(|(_, grant)| grant.is_needed && grant.was_read).map(|(target, _)| target.as_str())
     }
 
+    /// A file that a new grant has replaced after a revocation, and that a rollback would take away again.
+    pub fn revoked_target_of_rollback(&self, service: &Service) -> Option<&str> {
+        let mut lost = self.services.revoked_grants.get(&service.id)?.previous.iter();
+        let is_granted = |target: &str| service.spec.grants.iter().any(|grant| grant.target == target);
+        lost.find(|(target, grant)| grant.is_needed && is_granted(target)).map(|(target, _)| target.as_str())
+    }
+
     /// The files that the service's programs still need, but lack with `spec` because of a revocation.
     pub fn revoked_targets(&self, service: &ServiceId, spec: &ServiceSpec) -> Vec<String> {
         let lost = self

@@ -157,6 +157,8 @@ fn add_eviction_steps(plan: &mut Plan, state: &State, node: &Node, evictions: &[
         let node_count = other_suitable_nodes(state, node, service).count();
         if node_count == 0 {
             plan.add_step(PlanAction::Cut, subject, format!("{names} will stop and wait for a suitable node"));
+        } else if let Some(target) = state.awaited_revoked_target(service) {
+            plan.add_step(PlanAction::Cut, subject, format!("{names} will stop and wait for the revoked {target}"));
         } else {
             let detail = format!("{names} will move to another node ({} available)", counted(node_count, "node"));
             plan.add_step(PlanAction::Move, subject, detail);

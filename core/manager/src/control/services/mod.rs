@@ -215,6 +215,13 @@ async fn try_roll_back(call: &Call, request: &v1::RollbackServiceRequest) -> Cal
         let Some(previous) = service.previous.clone() else {
             return Err(Refusal::NoPreviousSpec { service: service.spec.name.clone() }.into());
         };
+        if let Some(target) = state.revoked_target_of_rollback(service) {
+            return Err(Failure::precondition(format!(
+                "the previous settings of {} lack the revoked {target}, so its programs could not start; change it \
+                 with `wardroom service update` instead",
+                service.spec.name
+            )));
+        }
         Ok::<_, Failure>(SpecChange {
             id: service.id.clone(),
             spec: previous,

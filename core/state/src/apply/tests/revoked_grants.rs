@@ -29,7 +29,12 @@ fn only_a_grant_of_the_same_file_replaces_a_revoked_one() {
     let mut new = spec("web", &["e"]);
     assert_eq!(count_after(&mut script, update("web", new.clone())), 2);
     new.grants[0].target.clone_from(&spec("web", &["b"]).grants[0].target);
-    assert_eq!(count_after(&mut script, update("web", new)), 1);
+    let lost_by_rollback = |script: &Script| {
+        script.state.revoked_target_of_rollback(&script.state.services()[&service_id("web")]).map(str::to_owned)
+    };
+    assert_eq!(lost_by_rollback(&script), None);
+    assert_eq!(count_after(&mut script, update("web", new.clone())), 1);
+    assert_eq!(lost_by_rollback(&script).as_ref(), Some(&new.grants[0].target));
 }
 
 #[test]
