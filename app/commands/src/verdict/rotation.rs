@@ -283,6 +283,11 @@ fn unfinished_erasure(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation, achie
     };
     let is_in_progress =
         confirms_erasures && (!remaining.stored_versions.is_empty() || !remaining.pending_locations.is_empty());
+    if !confirms_erasures && let Some(machine) = copies::suspect_machines(view).next() {
+        let text = format!("{achieved}, but v{oldest} may still be in {}", machine.location);
+        let hint = format!("bring {} back, or shut it down and remove it", machine.hostname);
+        return Some(Verdict::failed(Report::new(Exit::Timeout, text).hint(hint)));
+    }
     if !is_in_progress {
         return lost_copies_error.map(Verdict::failed);
     }

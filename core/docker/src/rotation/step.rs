@@ -220,7 +220,12 @@ impl<'a> Rotation<'a> {
     fn step_during_update(self, service: &Service, entry: &RotatedService) -> Step {
         let is_own_update = self.is_own_update(service);
         let is_paused = service.update_status.state.ends_with("paused");
-        if is_own_update && (is_paused || self.failed_tasks(service).len() >= FAILURES_MAX) {
+        let failures_max = match service.spec.task_template.restart_policy.max_attempts {
+            // Docker gives up before so many tasks have failed.
+            restarts @ 1.. => FAILURES_MAX.min(usize::try_from(restarts).unwrap_or(FAILURES_MAX).saturating_add(1)),
+            0 => FAILURES_MAX,
+        };
+        if is_own_update && (is_paused || self.failed_tasks(service).len() >= failures_max) {
             return self.step_after_stopped_update(service, entry);
         }
         if deployments::is_settled(self.docker, service) && !self.deployment_may_restore_old_version(service) {

@@ -186,7 +186,7 @@ impl Selector<'_> {
         Failure::not_found(format!(
             "{subject} has no matching copy that can be written off. A copy on a cluster node is tracked until the \
              node responds or is removed, a rendered file is tracked until its `render` command exits, and a copy in a \
-             Docker Swarm is tracked while it is synced"
+             Docker Swarm is tracked while it is synced, until its version is revoked"
         ))
     }
 }
