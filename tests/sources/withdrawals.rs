@@ -222,7 +222,7 @@ fn a_rollback_returns_to_the_old_account_until_the_next_rotation_needs_it() {
     assert!(site.url() == first && site.logs_in(&first) && site.logs_in(&second));
     site.demo.line("secret rotate db --plan").ok();
     assert!(site.logs_in(&second));
-    site.demo.line("secret rotate db --yes").ok();
+    site.demo.line("secret rotate db --yes").refused(0, &["v2 stops working now"]);
     assert!(site.logs_in(&site.url()) && site.logs_in(&first) && !site.logs_in(&second));
 }
 
@@ -247,6 +247,18 @@ fn a_leak_is_open_again_while_its_account_or_its_role_can_log_in() {
     site.server.sql("ALTER ROLE app LOGIN");
     site.demo.line("source test pg:app").ok();
     assert!(!site.is_closed("db@1"));
+}
+
+#[test]
+fn an_account_that_is_reused_after_a_restore_of_the_database_loses_its_sessions() {
+    let Some(site) = Site::or_skip("a reused account", "") else { return };
+    site.server.sql("GRANT pg_signal_backend TO keeper");
+    site.demo.line("secret rotate db --erase-old --yes").ok();
+    let mut intruder = site.open_session(&site.url());
+    site.server.sql("ALTER ROLE app_1 LOGIN; ALTER ROLE app_2 NOLOGIN");
+    site.demo.line("secret rotate db --erase-old --yes").ok();
+    assert_eq!(site.sessions(), "0");
+    intruder.wait().unwrap();
 }
 
 #[test]

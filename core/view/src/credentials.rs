@@ -45,6 +45,11 @@ pub fn is_key(credential: &Credential) -> bool {
     credential.accounts.is_empty()
 }
 
+/// Whether nothing but `--retire-after` keeps the credential working.
+pub fn is_only_kept_for_rollback(credential: &Credential) -> bool {
+    matches!(&credential.uses[..], [usage] if usage.end() == CredentialUseEnd::Timed)
+}
+
 /// Whether wardroom is still responsible for withdrawing the credential. That ends when the database or provider
 /// confirms the withdrawal, or when an admin gives up on it.
 pub fn is_open(credential: &Credential) -> bool {

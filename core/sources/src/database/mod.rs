@@ -186,6 +186,10 @@ pub(crate) async fn create_credentials(
         Some(current_value) => choose_unused_account(role_path.role, &accounts, current_value)?,
     };
     account.check_belongs_to_nobody_else(role_path.role)?;
+    // After a restore of the database, the current account is reused. No withdrawal would end its old sessions.
+    if value_request.current.and_then(credentials::parse_credentials).is_some_and(|(name, _)| name == account.name) {
+        end_sessions(request, path, &account.name).await?;
+    }
 
     let password = generate_password(value_request.random_bytes);
     let lifetime = password_lifetime(request, value_request.max_age);

@@ -58,7 +58,13 @@ fn disable_accounts_step(view: &ClusterView, secret: &Secret, accounts: &[&Crede
     }
     let reached = accounts.last().filter(|account| !account.server.is_empty() && account.unreached.is_empty());
     let server = reached.map_or_default(|account| format!(" at {}", account.server));
-    Step::done(goal, format!("{}: the database refuses this password{server}", Vec::from_iter(names).join(" and ")))
+    Step::done(
+        goal,
+        format!(
+            "{}: the database{server} refused this password at the last check",
+            Vec::from_iter(names).join(" and ")
+        ),
+    )
 }
 
 /// The step for access that disabling the accounts does not end, if there is any.
@@ -109,7 +115,7 @@ fn unfinished_step(goal: Goal, view: &ClusterView, secret: &Secret, credential: 
     let command =
         if view.secrets.contains_key(&secret.id) { credentials::fix_command(credential) } else { String::new() };
     // After a leak, nobody wants to wait for `--retire-after`.
-    let is_only_kept = matches!(&credential.uses[..], [usage] if usage.end() == CredentialUseEnd::Timed);
+    let is_only_kept = credentials::is_only_kept_for_rollback(credential);
     let command =
         if is_only_kept { format!("wardroom secret revoke {}@{}", secret.name, credential.version) } else { command };
     let is_rotation = credential.uses.first().is_some_and(|usage| usage.end() == CredentialUseEnd::NextRotation);
@@ -134,6 +140,7 @@ pub(super) fn limitation(leaked: &[Credential]) -> &'static str {
     } else {
         "A pooler such as PgBouncer keeps its clients, and lets them in again when the account is reused: restart it. \
          wardroom does not see a standby that restores archived logs, where the password works until it catches up. \
-         What was done with the account is not undone, including changes to the settings of its role."
+         What was done with the account is not undone: look for events, triggers and routines that it has created, \
+         and for changes to the settings of its role."
     }
 }

@@ -12,6 +12,7 @@ use wardroom_report::{Report, sanitize};
 use wardroom_spec::config_name::CONFIG_PREFIX;
 use wardroom_spec::config_name::display_name;
 use wardroom_view::copies::ErasureStatus;
+use wardroom_view::credentials;
 use wardroom_view::plan_text::{self, PlannedRotation};
 use wardroom_view::sources::rotate_hook;
 
@@ -69,6 +70,10 @@ fn version_number(text: &str) -> Result<u32, std::num::ParseIntError> {
     text.trim_start_matches('v').parse().map(std::num::NonZeroU32::get)
 }
 
+fn is_kept_account(old: &v1::Credential) -> bool {
+    !credentials::is_key(old) && credentials::is_only_kept_for_rollback(old)
+}
+
 /// `secret rotate`: after a confirmation, gives the secret a new value from the user, its source or its hook, and
 /// waits for the tasks. If the source still has the current value, no version is created.
 pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), Report> {
@@ -111,6 +116,10 @@ pub async fn run(arguments: &SecretRotate, session: &mut Session) -> Result<(), 
     });
     plan.caution = hook.map(|hook| format!("hook {} will run to create the new value", sanitize(hook)));
     plan.lacks_value = request.value.is_none() && source_path.is_none();
+    if let Some(old) = secret.credentials.iter().rfind(|old| source_path.is_some() && is_kept_account(old)) {
+        let text = "stops working now, because the rotation needs its account; connections that still use it are cut";
+        plan.warnings.insert(format!("v{} {text}", old.version));
+    }
     if !session.approve_request(Ask::Always, &mut request, plan).await? {
         return Ok(());
     }

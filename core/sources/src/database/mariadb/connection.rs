@@ -33,7 +33,7 @@ impl Connection {
         let tls = tls_options(request);
         let database = (!server.database.is_empty()).then_some(server.database);
         let options = OptsBuilder::default()
-            .ip_or_hostname(server.host)
+            .ip_or_hostname(server.host.trim_matches(['[', ']']))
             .tcp_port(server.port)
             .user(Some(user))
             .pass(Some(password))

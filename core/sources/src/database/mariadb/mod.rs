@@ -123,6 +123,10 @@ pub(super) async fn check(
                 return Err(refusal);
             }
         }
+        if let Some(days) = connection.value("SELECT @@default_password_lifetime").await?.filter(|days| days != "0") {
+            warnings
+                .push(format!("the server expires each password after {days} days; keep --max-age well below that"));
+        }
         warnings.extend(definers.warnings(&mut connection, accounts).await?);
     }
 
