@@ -259,3 +259,21 @@ fn an_operator_changes_no_source_and_every_refusal_is_recorded() {
             .then_some(())
     });
 }
+
+#[test]
+fn a_copy_in_another_team_keeps_the_report_open_and_stays_hidden_from_a_member() {
+    let demo = Demo::empty(&binary());
+    demo.line("team create shop shop_*").ok();
+    for name in ["shop_key", "ads_key"] {
+        demo.feed(&["secret", "create", name, "-"], b"Zq8vT2mBx4Kd77Lm").ok();
+    }
+    let (person, host) = (Person::new(), managers(&demo));
+    let bundle = person.config.path().join("ben.pem").display().to_string();
+    demo.line(&format!("operator add ben --role operator --team shop --out {bundle}")).ok();
+    let as_member =
+        |line: &str| person.run(&Vec::from_iter(line.split(' ').chain(["--host", &host, "--bundle", &bundle])));
+    let (revoke, report) = (as_member("secret revoke shop_key --yes"), as_member("secret exposure shop_key@1").ok());
+    assert!(revoke.code == 0 && !(revoke.out + &revoke.err + &report).contains("ads_key"));
+    assert!(report.contains("Copies in other teams are hidden"), "{report}");
+    assert!(demo.line("secret exposure shop_key@1").ok().contains("it is also in ads_key@1"));
+}

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use wardroom_api::teams::{self, STACK_LABEL, owns, owns_path};
 use wardroom_state::State;
 use wardroom_state::model::ids::OperatorId;
-use wardroom_state::model::secret::Secret;
+use wardroom_state::model::secret::{Secret, SharedSetting, SharedValue};
 use wardroom_state::validate::{CONFIG_PREFIX, SOURCE_PREFIX};
 
 use crate::auth::caller::Caller;
@@ -41,6 +41,17 @@ impl<'a> Member<'a> {
     /// Whether the name matches one of the team's patterns.
     pub(crate) fn owns(&self, name: &str) -> bool {
         owns(self.patterns, name)
+    }
+
+    /// Whether the member may know that the other secret has the same value. It could otherwise test guesses of
+    /// another team's values.
+    pub(crate) fn sees_value(&self, shared: &SharedValue) -> bool {
+        self.owns(self.state.secret_name(&shared.other_secret))
+    }
+
+    /// Like [`Self::sees_value`], for a service's setting.
+    pub(crate) fn sees_setting(&self, shared: &SharedSetting) -> bool {
+        self.state.services().get(&shared.service).is_some_and(|service| self.owns(&service.spec.name))
     }
 
     /// Whether the team owns the secret or config, or an admin has granted it to one of the team's services.

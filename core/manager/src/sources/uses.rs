@@ -45,7 +45,7 @@ pub(crate) fn uses_of_credential(state: &State, key: &CredentialKey, now_ms: i64
     if credential.must_keep_working() {
         // Finding equal values needs the plaintext, so `withdrawals` does it. Here they only have to stay in use.
         uses.extend(credential.uses.iter().filter(|reason| is_used_in_other_secret(state, reason, now_ms)).cloned());
-        let settings = state.shared_settings(&key.secret).filter(|(version, _)| *version == key.version);
+        let settings = state.shared_settings(&key.secret).filter(|(shared, _)| shared.version == key.version);
         uses.extend(settings.map(|(_, location)| Use::Setting { location }));
         if lacks_successor(state, secret, key) {
             uses.insert(Use::NoSuccessor);

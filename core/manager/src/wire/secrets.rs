@@ -53,7 +53,9 @@ pub(crate) fn secret_to_proto(state: &State, secret: &Secret) -> v1::Object {
         other_version: shared.other_version,
     }));
     let settings = state.shared_settings(&secret.id);
-    proto.shared_settings.extend(settings.map(|(version, location)| v1::SharedSetting { version, location }));
+    proto
+        .shared_settings
+        .extend(settings.map(|(shared, location)| v1::SharedSetting { version: shared.version, location }));
     proto.due_at_ms = hours::rotation_time_ms(state, secret, state.at_ms()).unwrap_or(0);
     proto.into()
 }

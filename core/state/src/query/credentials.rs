@@ -80,9 +80,9 @@ impl State {
     }
 
     /// The settings of services that are known to contain an old value of the secret, each with that version.
-    pub fn shared_settings(&self, secret: &SecretId) -> impl Iterator<Item = (u32, String)> {
+    pub fn shared_settings(&self, secret: &SecretId) -> impl Iterator<Item = (&SharedSetting, String)> {
         let all = self.secrets.shared_settings.get(secret).into_iter().flatten();
-        all.filter_map(|shared| Some((shared.version, self.describe_setting(shared)?)))
+        all.filter_map(|shared| Some((shared, self.describe_setting(shared)?)))
     }
 
     /// Such as `the variable KEY of web`. Returns `None` if the service's spec no longer has the text.

@@ -247,6 +247,10 @@ impl Exposure {
         {
             sentences.push(warning);
         }
+        let caller = view.caller.as_ref().and_then(|caller| view.operators.get(&caller.operator_id));
+        if caller.is_some_and(|operator| !operator.team.is_empty()) {
+            sentences.push("Copies in other teams are hidden from you. Ask an admin for this report too.".to_owned());
+        }
         if self.holders.iter().any(Holder::is_in_swarm) {
             sentences.push(
                 "The Docker Swarm does not report reads or confirm erasures. Its managers keep the value in their \

@@ -45,8 +45,7 @@ fn is_compared(secret: &Secret) -> bool {
     is_sensitive(&secret.labels) && !secret.name.starts_with(CONFIG_PREFIX)
 }
 
-/// Compares the selected versions with other secrets and with the settings of services. For a member, these are only
-/// those of its team, because it could otherwise test guesses of foreign values.
+/// Compares the selected versions with other secrets and with the settings of services.
 pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool) -> Elsewhere {
     let versions: Vec<u32> = call.replica.read(|state| {
         let secret = state.secrets().get(id).filter(|secret| is_compared(secret));
@@ -55,14 +54,7 @@ pub(super) fn find(call: &Call, id: &SecretId, is_selected: impl Fn(u32) -> bool
     let selected = || versions.iter().copied().filter(|version| is_selected(*version));
     let mut values: Vec<_> = selected().flat_map(|version| equal_values::find(call, id, version)).collect();
     values.retain(|shared| shared.other_secret != *id || !is_selected(shared.other_version));
-    let mut settings: Vec<_> = selected().flat_map(|version| equal_values::settings(call, id, version)).collect();
-    call.replica.read(|state| {
-        if let Some(member) = Member::for_caller(state, &call.caller) {
-            values.retain(|shared| member.owns(state.secret_name(&shared.other_secret)));
-            settings
-                .retain(|shared| state.services().get(&shared.service).is_some_and(|own| member.owns(&own.spec.name)));
-        }
-    });
+    let settings: Vec<_> = selected().flat_map(|version| equal_values::settings(call, id, version)).collect();
     let keys = selected().rev().flat_map(|version| erased_keys::of_version(call, id, version)).take(KEYS_MAX).collect();
     Elsewhere { values, settings, keys }
 }
@@ -73,8 +65,9 @@ pub(super) fn warnings(call: &Call, id: &SecretId, found: &Elsewhere, effect: &s
         let effect_on = |version, is_used| {
             if is_used && state.has_working_credential(id, version) { effect } else { "is not erased there" }
         };
+        let member = Member::for_caller(state, &call.caller);
         let mut holders: BTreeMap<(u32, &str), Vec<String>> = BTreeMap::new();
-        for shared in &found.values {
+        for shared in found.values.iter().filter(|shared| member.is_none_or(|member| member.sees_value(shared))) {
             let is_used = equal_values::as_use(state, shared, state.at_ms()).is_some();
             let holder = match state.secrets().get(&shared.other_secret) {
                 Some(other) if other.id == *id => format!("v{}, in another form,", shared.other_version),
@@ -83,7 +76,7 @@ pub(super) fn warnings(call: &Call, id: &SecretId, found: &Elsewhere, effect: &s
             };
             holders.entry((shared.version, effect_on(shared.version, is_used))).or_default().push(holder);
         }
-        for shared in &found.settings {
+        for shared in found.settings.iter().filter(|shared| member.is_none_or(|member| member.sees_setting(shared))) {
             holders
                 .entry((shared.version, effect_on(shared.version, true)))
                 .or_default()

@@ -3,14 +3,14 @@
 use wardroom_api::teams::service_of_task;
 use wardroom_api::v1::{self, change, object, watch_message};
 use wardroom_state::State;
-use wardroom_state::model::ids::OperatorId;
+use wardroom_state::model::ids::{OperatorId, SecretId};
 
 use crate::auth::caller::{Caller, Identity};
 use crate::auth::member::Member;
 use crate::wire::SameNames;
 
-/// If `object` is a service or task of another team, strips the details that `member` may not see. Does nothing if
-/// `member` is `None`, because callers outside any team see everything.
+/// Strips the details of other teams that `member` may not see. Does nothing if `member` is `None`, because callers
+/// outside any team see everything.
 pub(crate) fn hide_from_member(member: Option<Member<'_>>, object: &mut v1::Object) {
     let Some(member) = member else { return };
     match &mut object.kind {
@@ -21,8 +21,20 @@ pub(crate) fn hide_from_member(member: Option<Member<'_>>, object: &mut v1::Obje
             }
         }
         Some(object::Kind::Task(task)) if !member.owns(service_of_task(&task.name)) => hide_task(task),
+        Some(object::Kind::Secret(secret)) => hide_foreign_copies(member, secret),
         _ => {}
     }
+}
+
+/// Removes the other teams' secrets and settings from those that have a value of the secret.
+fn hide_foreign_copies(member: Member<'_>, secret: &mut v1::Secret) {
+    let (state, id) = (member.state, SecretId::new(secret.id.as_str()));
+    let own_values: Vec<_> = state.shared_values(&id).filter(|shared| member.sees_value(shared)).collect();
+    secret
+        .shared_values
+        .retain(|shared| own_values.iter().any(|own| own.other_secret.as_str() == shared.other_secret_id));
+    let own_settings: Vec<_> = state.shared_settings(&id).filter(|(shared, _)| member.sees_setting(shared)).collect();
+    secret.shared_settings.retain(|shared| own_settings.iter().any(|(_, location)| *location == shared.location));
 }
 
 fn hide_service(service: &mut v1::Service) {
