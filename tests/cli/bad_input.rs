@@ -224,6 +224,17 @@ fn an_import_checks_a_new_value_as_a_rotation_does() {
     import("weaker").refused(0, &["warning: secret e.URL: the new value seems to lack a key"]);
 }
 
+#[test]
+fn a_rotation_notices_what_a_failed_or_careless_script_prints() {
+    let demo = Demo::empty(&binary());
+    demo.feed(&["secret", "create", "key", "-"], b"Zq8vT2mBx4Kd77Lm").ok();
+    let rotate = |value: &str| demo.feed(&["secret", "rotate", "key", "-", "--yes"], value.as_bytes());
+    for message in ["Error: Invalid Auth token", "bash: line 1: vault: command not found"] {
+        rotate(message).refused(7, &["would replace a real key"]);
+    }
+    rotate(r#""Yq8vT2mBx4Kd77Lm""#).refused(0, &["is in quotes"]);
+}
+
 fn demo_refused(dir: &std::path::Path, code: i32, texts: &[&str]) {
     let output =
         Command::new(binary()).args(["demo", "--headless", "--dir"]).arg(dir).stdin(Stdio::null()).output().unwrap();

@@ -210,7 +210,7 @@ fn a_schedule_does_not_replace_a_private_key_with_something_else() {
 #[test]
 fn an_error_message_of_a_hook_replaces_no_key() {
     let demo = demo();
-    put_hook(&demo, "make", "echo 'Error: not logged in' >&3");
+    put_hook(&demo, "make", "echo 'Please log in first' >&3");
     demo.feed(&["secret", "create", "api", "-"], b"sk_A9fK2mQ7xLp4Rt8Wz").ok();
     demo.line("secret update --max-age 1s --rotate-hook make api").ok();
     until("the refusal", || demo.line("status --all").out.contains("looks like an error message").then_some(()));

@@ -163,6 +163,7 @@ impl Placeholder {
                          sensitivevalue masked notfound password secret \
                          objectobject concealedby1password system.security.securestring";
         const RESPONSES: [&str; 5] = ["{error:", "{errors:", "{message:", "html", "!doctypehtml"];
+        const ERRORS: [&str; 4] = ["Error: ", "error: ", " not found", "No value found"];
         let letters = || value.iter().filter(|byte| !b"\"'<>[]()*-_ \t\r\n".contains(byte)).map(u8::to_ascii_lowercase);
         let is_document = value.trim_ascii_start().starts_with(b"{") || value.trim_ascii_start().starts_with(b"<");
         let is_one_word = !value.trim_ascii().iter().any(u8::is_ascii_whitespace);
@@ -171,9 +172,11 @@ impl Placeholder {
         let is_expression = value.starts_with(b"${{") || value.starts_with(b"{{");
         let is_variable = is_expression || value.trim_ascii().strip_prefix(b"$").is_some_and(is_name);
         let is_instruction = letters().take(4).eq(*b"your") || (value.starts_with(b"<") && value.ends_with(b">"));
+        let is_error_line = !is_document && !value.trim_ascii().contains(&b'\n') && ERRORS.iter().any(has);
         WORDS.split(' ').any(|word| letters().eq(word.bytes()))
             || (is_document && RESPONSES.iter().any(|start| letters().take(start.len()).eq(start.bytes())))
             || is_variable
+            || is_error_line
             || (letters().all(|byte| byte.is_ascii_lowercase()) && is_instruction)
             || letters().all(|byte| "{}•x".as_bytes().contains(&byte))
             || value.split(|&byte| byte == b'\n').any(|line| line.starts_with(b"<<<<<<< "))

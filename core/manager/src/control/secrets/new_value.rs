@@ -121,6 +121,10 @@ pub(super) fn plan_checks(
             if is_final { (CheckLevel::Blocked, ", or omit --erase-old") } else { (CheckLevel::Warn, "") };
         checks.push(new_check(level, ValueCheck::Problem(&format!("{problem}{more}")).to_string()));
     }
+    if has_wrapping(new_value) && !has_wrapping(&current) {
+        let problem = "is in quotes or ends with a space, unlike the current one; a program gets those too";
+        checks.push(new_check(CheckLevel::Warn, ValueCheck::Problem(problem).to_string()));
+    }
     // Two values have the same `key_fingerprint` if they are equal after trimming.
     if erase_old && current.len() != new_value.len() && key_fingerprint(context, id, &current) == trimmed_fingerprint {
         let problem = "differs from the current one only in what --trim removes, so the old value would not be gone; \
@@ -180,6 +184,12 @@ fn mismatched_partner(context: &Context, id: &SecretId, current: &SecretBytes, n
 /// Whether the value is an encrypted key by itself. Beside a certificate, that is one of the certificate's problems.
 fn has_passphrase(value: &SecretBytes) -> bool {
     value.expose().starts_with(b"-----BEGIN ENCRYPTED ") && ForeignCertificate::from_value(value.expose()).is_none()
+}
+
+/// Whether the value has what `jq` without `-r`, or a careless copy, leaves around it.
+fn has_wrapping(value: &SecretBytes) -> bool {
+    let text = trim_value(value);
+    text.expose().is_ascii() && matches!(text.expose(), [b'"', .., b'"'] | [b'\'', .., b'\''] | [.., b' '])
 }
 
 fn has_structure(value: &SecretBytes) -> bool {
