@@ -233,7 +233,7 @@ async fn find_store<'p>(request: &SourceRequest<'_>, token: &Token, path: &'p st
     // The mount's path is a prefix of `path`. Take it from there, so that the store can borrow it.
     let mount_length = mount.path.trim_end_matches('/').len();
     let mount_path = path.get(..mount_length).unwrap_or(first_segment);
-    let kv_version = if configured_version.is_some() { configured_version } else { mount.kv_version() };
+    let kv_version = configured_version.filter(|_| !is_static_role(path)).or(mount.kv_version());
     Ok(Store { mount_path, kv_version })
 }
 

@@ -46,10 +46,14 @@ fn pgpass_fields(line: &str) -> Vec<Zeroizing<String>> {
 
 /// Finds the value of a key in an AWS file, which has `[section]` headers followed by `key = value` lines.
 pub fn aws_file_value(file: &str, section: &str, key: &str) -> Option<Zeroizing<String>> {
-    let mut lines = file.lines().map(str::trim);
-    lines.find(|line| is_section_header(line, section))?;
-    let mut pairs = lines.take_while(|line| !line.starts_with('[')).filter_map(|line| line.split_once('='));
-    let (_, value) = pairs.find(|(name, _)| name.trim() == key)?;
+    let mut lines = file.lines();
+    lines.find(|line| is_section_header(line.trim(), section))?;
+    let pairs = lines.take_while(|line| !line.trim().starts_with('[')).filter_map(|line| line.split_once('='));
+    // Deeper lines belong to the key above them, such as `s3 =`.
+    let indentation = |name: &str| name.len() - name.trim_start().len();
+    let mut pairs = pairs.filter(|(name, _)| !name.trim().starts_with(['#', ';'])).peekable();
+    let top = indentation(pairs.peek()?.0);
+    let (_, value) = pairs.find(|(name, _)| indentation(name) <= top && name.trim().eq_ignore_ascii_case(key))?;
     Some(Zeroizing::new(value.trim().to_owned()))
 }
 

@@ -58,6 +58,7 @@ fn check_endpoint(endpoint: &str, kind: Kind) -> Result<(), Report> {
 
 /// Like [`definition`], but reads the environment through `env_var`, so that tests can replace it.
 fn build_definition(add: &SourceAdd, env_var: EnvVar<'_>, input: &Input) -> Result<Definition, Report> {
+    check_variables_agree(add, env_var)?;
     let mut definition = Definition::new(add.kind);
     if let Some(endpoint) = &add.endpoint {
         check_endpoint(endpoint, add.kind)?;
@@ -95,6 +96,28 @@ fn build_definition(add: &SourceAdd, env_var: EnvVar<'_>, input: &Input) -> Resu
         }
     }
     Ok(definition)
+}
+
+/// The clients of these stores disagree on which of two variables wins, so a guess could pick another account.
+fn check_variables_agree(add: &SourceAdd, env_var: EnvVar<'_>) -> Result<(), Report> {
+    let vault = |name, is_overridden: bool| (!is_overridden).then(|| [format!("VAULT_{name}"), format!("BAO_{name}")]);
+    let pairs = match add.kind {
+        Kind::Vault => vec![
+            vault("ADDR", add.endpoint.is_some()),
+            vault("NAMESPACE", add.namespace.is_some()),
+            vault("TOKEN", add.token_file.is_some() || add.role_id.is_some() || add.cert_file.is_some()),
+        ],
+        Kind::AwsSm | Kind::AwsSsm if add.profile.is_none() => {
+            vec![Some(["AWS_PROFILE", "AWS_DEFAULT_PROFILE"].map(str::to_owned))]
+        }
+        _ => Vec::new(),
+    };
+    for [one, other] in pairs.into_iter().flatten() {
+        if env_var(&[&one]).zip(env_var(&[&other])).is_some_and(|(one, other)| one != other) {
+            return Err(Report::usage(format!("{one} and {other} differ")).hint("unset one of them"));
+        }
+    }
+    Ok(())
 }
 
 fn to_text(text: &str) -> Text {
@@ -251,10 +274,10 @@ fn configure_vault(
         definition.set(Key::SecretId, text_file::read(path, input)?);
     } else if let Some(path) = &add.token_file {
         definition.set(Key::Token, text_file::read(path, input)?);
+    } else if let Some(token) = env_var(&["VAULT_TOKEN", "BAO_TOKEN"]).filter(|_| add.cert_file.is_none()) {
+        definition.set(Key::Token, token);
     } else if definition.get(Key::Certificate).is_some() {
         return Ok(());
-    } else if let Some(token) = env_var(&["VAULT_TOKEN", "BAO_TOKEN"]) {
-        definition.set(Key::Token, token);
     } else if let Some(token) = read_home_file(".vault-token", env_var, input) {
         definition.set(Key::Token, token);
     } else {

@@ -40,6 +40,10 @@ fn vault_logins_come_from_its_variables_and_files() {
     let line = "v vault --endpoint https://w --token-file F --cert-file F --key-file F";
     let definition = definition_for(&line.replace('F', &format!("{}/.vault-token", home.1)), &[]).unwrap();
     assert!(definition.get(Key::Token).is_some() && definition.get(Key::Certificate).is_some());
+    let file = format!("{}/.vault-token", home.1);
+    let tls = [("BAO_CLIENT_CERT", &*file), ("BAO_CLIENT_KEY", &file), ("BAO_TOKEN", "t"), ("VAULT_TOKEN", "stale")];
+    assert_eq!(definition_for("v vault --endpoint https://w", &tls[..3]).unwrap().get(Key::Token), Some("t"));
+    assert_eq!(definition_for("v vault", &tls).err().unwrap(), "VAULT_TOKEN and BAO_TOKEN differ");
     assert_eq!(definition_for("v vault", &[home]).err().unwrap(), "--endpoint is required");
     assert_eq!(definition_for("v vault --endpoint https://w", &[]).err().unwrap(), "no Vault credentials were found");
     for (line, address) in [("v vault --endpoint http://u:PW@w", "x"), ("v vault", "https://u:PW@w")] {
@@ -57,7 +61,7 @@ fn aws_logins_come_from_variables_and_profiles() {
                        aws_access_key_id=C\n\
                        aws_secret_access_key=D=\naws_session_token=E\n";
     fs::write(home.path().join(".aws/credentials"), credentials).unwrap();
-    fs::write(home.path().join(".aws/config"), "[profile ci]\nregion = eu-west-1\n").unwrap();
+    fs::write(home.path().join(".aws/config"), "[profile ci]\ns3 =\n  region = fr-par\nregion = eu-west-1\n").unwrap();
     let home = ("HOME", home.path().to_str().unwrap());
     let keys = |definition: &Definition| {
         let text = |key| definition.get(key).unwrap_or("-").to_owned();
