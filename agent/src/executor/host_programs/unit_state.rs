@@ -131,7 +131,11 @@ impl UnitState {
     }
 
     pub(super) fn is_enabled(&self) -> bool {
-        self.get("UnitFileState") == "enabled"
+        match self.get("UnitFileState") {
+            // These cannot be enabled, but a target can pull them in.
+            "static" | "generated" => self.units("WantedBy").any(|name| name.ends_with(".target")),
+            state => state.starts_with("enabled"),
+        }
     }
 
     /// Whether systemd would start the unit at boot, as soon as its files are there.
@@ -255,6 +259,13 @@ mod tests {
     fn a_list_of_units_is_unquoted() {
         let state = UnitState(r#"RequiredBy=work@mail.service "work@high\\x2dprio.service""#.to_owned());
         assert_eq!(Vec::from_iter(state.units("RequiredBy")), ["work@mail.service", r"work@high\x2dprio.service"]);
+    }
+
+    #[test]
+    fn a_unit_that_a_target_pulls_in_counts_as_enabled() {
+        let is_enabled = |state| UnitState(format!("UnitFileState={state}")).is_enabled();
+        assert!(is_enabled("enabled-runtime") && is_enabled("generated\nWantedBy=multi-user.target"));
+        assert!(!is_enabled("disabled") && !is_enabled("static\nWantedBy=web.service"));
     }
 
     #[tokio::test]
