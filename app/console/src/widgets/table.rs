@@ -138,6 +138,8 @@ fn cut_to_fit(columns: &[Column], widths: &[u16], gap: u16, space: u16) -> Optio
     let last = widths.iter().rposition(|width| *width > 0)?;
     // A number, which is right-aligned, or a time line would be misleading without its end.
     let can_cut_last = !columns[last].is_right_aligned && !columns[last].is_time_line;
+    // The first column names the row, so optional columns give way to it.
+    let floor = |index| MIN_WIDE_COLUMN_CUT_WIDTH.max(if index == 0 && can_drop { space / 2 } else { 0 });
     loop {
         let excess = total_width(&widths, gap).saturating_sub(space);
         if excess == 0 {
@@ -147,9 +149,9 @@ fn cut_to_fit(columns: &[Column], widths: &[u16], gap: u16, space: u16) -> Optio
             widths[last] = widths[last].saturating_sub(excess).max(min_width);
         } else {
             let widest = (0..widths.len())
-                .filter(|index| widths[*index] > MIN_WIDE_COLUMN_CUT_WIDTH && !columns[*index].is_time_line)
+                .filter(|index| widths[*index] > floor(*index) && !columns[*index].is_time_line)
                 .max_by_key(|index| widths[*index])?;
-            widths[widest] = widths[widest].saturating_sub(excess).max(MIN_WIDE_COLUMN_CUT_WIDTH);
+            widths[widest] = widths[widest].saturating_sub(excess).max(floor(widest));
         }
     }
 }
