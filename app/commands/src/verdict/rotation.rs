@@ -91,8 +91,8 @@ fn judge_running(inputs: &VerdictInputs<'_>, rotation: &v1::Rotation) -> Verdict
         let text = format!("version {to} of {name} was created, but its rotation is blocked: {message}");
         return Verdict::waiting(inputs, &text, Duration::ZERO, || {
             Report::new(Exit::Timeout, &text).hint(format!(
-                "the rotation continues after you fix the service with `wardroom service update` or run `wardroom \
-                 service rollback {service}`"
+                "if this version fixes the service, resume its update with `wardroom service update {service}`; \
+                 otherwise fix it there, or undo the update with `wardroom service rollback {service}`"
             ))
         });
     }

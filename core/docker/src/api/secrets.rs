@@ -107,6 +107,11 @@ async fn update(request: &ApiRequest, secret: &v1::Secret, noun: &str, client: &
     let client = &client.with_own_connection();
     request.check_version(noun, &response::secret_version_indexes(secret))?;
 
+    if !spec.data.is_empty() && spec.templating.name != secret.template_driver {
+        let text = format!("the template driver of a {noun} cannot change; give the {noun} another name");
+        return Err(ErrorResponse::bad_request(text));
+    }
+
     let old_labels = response::visible_labels(secret);
     if spec.labels != old_labels {
         let removed_labels = old_labels.into_keys().filter(|label| !spec.labels.contains_key(label)).collect();

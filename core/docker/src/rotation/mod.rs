@@ -361,7 +361,7 @@ async fn move_services(
         return PhaseOutcome::Unfinished(Round::Changed);
     }
     if let Some(RotatedService { name, .. }) = rotation.untested_by(journal_entries).filter(|_| waits.is_empty()) {
-        let text = format!("{name} has no task to test this version; start it, or cancel the rotation");
+        let text = format!("{name} has no task to test this version; start or deploy it, or cancel the rotation");
         waits.push(Progress { text, needs_operator: true });
     }
     // Report a wait that will end by itself if there is one (`false` sorts first). The rotation as a whole needs an

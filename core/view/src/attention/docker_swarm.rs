@@ -95,7 +95,7 @@ fn report_base_name(view: &ClusterView, secret: &Secret, findings: &mut Findings
         (Some(base), Some(rotation)) if base.number > rotation.to && base.number == secret.current => (
             if rotation.erases_old { Severity::Failure } else { Severity::Warning },
             format!("{name} was created again after its rotation"),
-            "an outdated stack file restores the old value",
+            "if the stack's file is outdated, this is the old value",
         ),
         _ => return,
     };

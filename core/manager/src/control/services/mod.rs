@@ -217,8 +217,8 @@ async fn try_roll_back(call: &Call, request: &v1::RollbackServiceRequest) -> Cal
         };
         if let Some(target) = state.revoked_target_of_rollback(service) {
             return Err(Failure::precondition(format!(
-                "the previous settings of {} lack the revoked {target}, so its programs could not start; change it \
-                 with `wardroom service update` instead",
+                "the previous settings of {} lack the revoked {target}, so its programs could not start; change it, \
+                 or resume a paused update, with `wardroom service update`",
                 service.spec.name
             )));
         }
