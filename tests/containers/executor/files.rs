@@ -102,6 +102,21 @@ async fn a_target_that_leads_into_a_bind_mount_leaves_the_file_of_the_host_alone
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn a_mount_at_var_run_does_not_hide_the_secrets() {
+    for kind in [MountKind::Tmpfs, MountKind::Volume] {
+        let Some(bench) = bench("a_mount_at_var_run_does_not_hide_the_secrets") else { return };
+        bench.publish(&[("db", "one")]);
+        let job = bench.job_with("touch /var/run/pid && cat /run/secrets/db", |run| {
+            run.read_only = true;
+            run.mounts = vec![Mount { kind: kind.into(), target: "/var/run".into(), ..Mount::default() }];
+        });
+        let mut running = bench.start_with(&job, &[]).await;
+        let exit = tokio::time::timeout(TIMEOUT, running.wait()).await.unwrap();
+        assert_eq!((lines(&job), exit.code), (vec!["one".into()], 0));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn a_target_may_lie_below_var_run() {
     const TARGETS: [&str; 2] = ["/var/run/secrets/tls/key", "/var/run/app/db"];
     for read_only in [false, true] {

@@ -4,6 +4,7 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
+use wardroom_api::spec::mistakes::{VAR_RUN_SECRETS, is_var_run};
 use wardroom_api::v1::{Mount, MountKind, RunSpec};
 use wardroom_engine::objects::Selinux;
 use wardroom_engine::percent_encode;
@@ -100,13 +101,17 @@ fn mounts_and_binds(job: &Job, selinux: Selinux, goes_in_binds: fn(&Mount) -> bo
     // Skip our secrets mount if the service already mounts something at or below `/run/secrets`. A service without
     // secrets may do that, for example to share another service's files.
     let is_path_taken = job.run.mounts.iter().any(|mount| Path::new(&mount.target).starts_with(CONTAINER_SECRETS_DIR));
-    if !is_path_taken {
+    // The engine mounts shorter paths first, before it resolves links. So a mount at `/var/run`, which leads to `/run`
+    // in most images, can cover `/run/secrets`, but not the longer path to it.
+    let is_covered = job.run.mounts.iter().any(|mount| is_var_run(mount) && !mount.read_only)
+        && job.run.mounts.iter().all(|mount| !Path::new(&mount.target).starts_with(VAR_RUN_SECRETS));
+    let targets = [is_covered.then_some(VAR_RUN_SECRETS), Some(CONTAINER_SECRETS_DIR)];
+    for target in targets.into_iter().flatten().filter(|_| !is_path_taken) {
         let dir = job.secrets_dir.display().to_string();
         if selinux == Selinux::Enforced {
-            binds.push(format!("{dir}:{CONTAINER_SECRETS_DIR}:ro,z"));
+            binds.push(format!("{dir}:{target}:ro,z"));
         } else {
-            let secrets = json!({ "Type": "bind", "Source": dir, "Target": CONTAINER_SECRETS_DIR, "ReadOnly": true });
-            mounts.insert(0, secrets);
+            mounts.insert(0, json!({ "Type": "bind", "Source": dir, "Target": target, "ReadOnly": true }));
         }
     }
     (mounts, binds)

@@ -129,6 +129,12 @@ pub(super) async fn create_image(
 ) -> Result<String, SetUpError> {
     let name = format!("{container}.links");
     let config = images::inspect(docker, &run.image).await?.config;
+    // A commit omits the volumes, and with them the links.
+    for volume in config.volumes.keys() {
+        if let Some(path) = paths.iter().find(|path| is_below(path, volume) && name_in_var_run(path).is_none()) {
+            return Err(SetUpError::Setting(Mistake::CoveredTarget { target: path.clone(), mount: volume.clone() }));
+        }
+    }
     let has_command = !config.cmd.is_empty() || !config.entrypoint.is_empty();
     // The engine refuses to create a container without a command, even if it never runs.
     let command = (!has_command).then_some(["no command was given"]);

@@ -68,6 +68,8 @@ pub(crate) struct Config {
     pub(crate) stop_timeout: Option<u64>,
     pub(crate) healthcheck: Healthcheck,
     pub(crate) labels: BTreeMap<String, String>,
+    /// The paths that get an anonymous volume.
+    pub(crate) volumes: BTreeMap<String, serde_json::Value>,
 }
 
 #[derive(Default, Deserialize)]

@@ -18,6 +18,10 @@ pub enum Mistake {
          target outside the mount, or mount only the other files"
     )]
     TargetInMount { target: String, mount: String },
+    #[error("the target {target} is inside {mount}, which the engine mounts over it; choose another target")]
+    CoveredTarget { target: String, mount: String },
+    #[error("the mount at {mount} would hide the secrets in most images; mount it elsewhere")]
+    HiddenSecrets { mount: String },
     #[error("the targets {target} and {other} are the same path in most images; rename one of them")]
     SamePath { target: String, other: String },
     #[error("the {setting} {text:?} is not an IP address; use a value such as 10.9.0.1")]
@@ -30,6 +34,11 @@ pub enum Mistake {
 /// file paths of the service's secrets.
 pub fn find_in_service(run: &RunSpec, targets: &[&str]) -> Vec<Mistake> {
     let mut mistakes: Vec<Mistake> = targets.iter().filter_map(|target| find_in_target(run, target, targets)).collect();
+    // The worker mounts the secrets into a writable `/var/run` again.
+    let hides_secrets =
+        |mount: &&Mount| Path::new(&mount.target) == VAR_RUN_SECRETS || (is_var_run(mount) && mount.read_only);
+    let hiding = run.mounts.iter().find(hides_secrets).filter(|_| !targets.is_empty());
+    mistakes.extend(hiding.map(|mount| Mistake::HiddenSecrets { mount: mount.target.clone() }));
     let Some(options) = &run.options else { return mistakes };
 
     for server in &options.dns {
@@ -96,10 +105,17 @@ fn find_in_target(run: &RunSpec, target: &str, all_targets: &[&str]) -> Option<M
     {
         return Some(Mistake::SamePath { target: target.to_owned(), other: (*other).to_owned() });
     }
+    if Path::new(target).starts_with("/dev") {
+        return Some(Mistake::CoveredTarget { target: target.to_owned(), mount: "/dev".to_owned() });
+    }
     // An anonymous volume is removed with its container, so a target inside it cannot replace a file of the node.
     let mount =
         run.mounts.iter().find(|mount| !is_anonymous_volume(mount) && Path::new(target).starts_with(&mount.target))?;
     Some(Mistake::TargetInMount { target: target.to_owned(), mount: mount.target.clone() })
+}
+
+pub fn is_var_run(mount: &Mount) -> bool {
+    Path::new(&mount.target) == "/var/run"
 }
 
 /// Returns whether the mount is a plain, writable volume without a name. Such a volume is created and removed together
@@ -122,6 +138,9 @@ mod tests {
             (MountKind::Volume, "data", "/data", "/data/key", true),
             (MountKind::Tmpfs, "", "/tmp", "/tmp/key", true),
             (MountKind::Volume, "", "/data", "/data/key", false),
+            (MountKind::Volume, "", "/data", "/dev/shm/key", true),
+            (MountKind::Volume, "data", "/var/run/secrets/", "key", true),
+            (MountKind::Tmpfs, "", "/var/run", "key", false),
             (MountKind::Bind, "/srv", "/etc/app", "/etc/app2/db.conf", false),
             (MountKind::Bind, "/srv", "/etc/app", "etc/app/db.conf", false),
         ] {
