@@ -60,7 +60,7 @@ pub use wardroom_records::plan::{MAY_FAIL, NO_READY_NODE, OUTAGE, StackWarning, 
 pub use wardroom_records::rotation::RotationMessage;
 pub use wardroom_records::swarm::{LostSwarmNode, StuckRollback};
 pub use wardroom_records::task::{MissingFile, ProgramHealth, TaskActivity};
-pub use wardroom_records::{BOOT_ID_FACT, DEFAULT_RETIRE_AFTER_MS, PASSES_ON_LABEL, audit};
+pub use wardroom_records::{BOOT_ID_FACT, DEFAULT_RETIRE_AFTER_MS, PASSES_ON_LABEL, audit, passes_values_on};
 pub use wardroom_text::{patterns, plural};
 
 /// The name prefix of a secret that stores the credentials for an external source of values, such as Vault.

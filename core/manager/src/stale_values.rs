@@ -4,7 +4,7 @@
 //!
 //! All decisions depend only on the reads that workers have reported, so a new leader makes the same decisions.
 
-use wardroom_api::PASSES_ON_LABEL;
+use wardroom_api::passes_values_on;
 use wardroom_state::model::file_record::{FileRecordKey, FileRecordState, Reading};
 use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::secret::VersionState;
@@ -125,8 +125,12 @@ fn may_be_stale(state: &State, task: &Task, file: &SecretFile) -> bool {
 pub(crate) fn is_kept_by_unwatched_programs(state: &State, secret: &SecretId, version: u32) -> bool {
     let mut services = state.tasks_with(secret).filter(|task| task.is_live()).map(|task| &task.service);
     let mut copies = state.file_records_of_version(secret, version).filter_map(|(key, _)| state.memory_copy(key));
-    services.any(|id| state.services().get(id).is_some_and(|service| service.spec.labels.contains_key(PASSES_ON_LABEL)))
-        && copies.any(|copy| !copy.readers.are_watched())
+    services.any(|id| {
+        state
+            .services()
+            .get(id)
+            .is_some_and(|service| passes_values_on(&service.spec.labels, &service.spec.run.command))
+    }) && copies.any(|copy| !copy.readers.are_watched())
 }
 
 /// Returns when a running task is replaced if its program has still not read the new version of `file`. The program

@@ -32,3 +32,9 @@ pub const DEFAULT_RETIRE_AFTER_MS: u64 = 3_600_000;
 
 /// The label on the service of a `run` whose program passes its values to programs that nobody watches.
 pub const PASSES_ON_LABEL: &str = "wardroom.passes-on";
+
+/// Whether a service with these labels and this command passes its values to programs that nobody watches. A sidecar
+/// that runs `render --secrets-dir` always does.
+pub fn passes_values_on(labels: &std::collections::BTreeMap<String, String>, command: &[String]) -> bool {
+    labels.contains_key(PASSES_ON_LABEL) || command.iter().any(|word| word.contains("--secrets-dir"))
+}

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use wardroom_api::v1::{Executor, FileRecord, FileRecordState, Reading, Service, ServiceSpec, Task};
-use wardroom_api::{ClusterView, PASSES_ON_LABEL, ProgramHealth, RENDERED_FILES_LABEL, RESTARTS_LABEL, TaskActivity};
+use wardroom_api::{ClusterView, ProgramHealth, RENDERED_FILES_LABEL, RESTARTS_LABEL, TaskActivity};
 use wardroom_spec::enum_names;
 use wardroom_view::copies::swarm;
 use wardroom_view::{copies, format, members, secrets};
@@ -165,7 +165,7 @@ fn units_left_behind(view: &ClusterView, service: Option<&Service>, file: &FileR
 fn why_only_delivered(view: &ClusterView, file: &FileRecord) -> Option<&'static str> {
     let task = view.tasks.get(&file.task_id)?;
     let spec = view.services.get(&task.service_id)?.spec.as_ref()?;
-    if [RENDERED_FILES_LABEL, PASSES_ON_LABEL].iter().any(|label| spec.labels.contains_key(*label)) {
+    if spec.labels.contains_key(RENDERED_FILES_LABEL) || spec.passes_values_on() {
         return Some("its readers are not watched");
     } else if spec.executor() == Executor::Files {
         let has_reloaded = TaskActivity::parse(&task.message) == Some(TaskActivity::Reloaded);

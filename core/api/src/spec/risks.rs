@@ -45,6 +45,11 @@ impl ServiceSpec {
         mounts.filter_map(|mount| Some((mount, mount_warning(&self.name, &mount.source)?)))
     }
 
+    /// See [`crate::passes_values_on`].
+    pub fn passes_values_on(&self) -> bool {
+        crate::passes_values_on(&self.labels, self.run.as_ref().map_or(&[], |run| &run.command))
+    }
+
     fn lost_file_warning(&self, old: &Self) -> Option<String> {
         self.reload_hook().filter(|hook| hook.restarts())?;
         let is_lost = |target: &&str| self.grants.iter().all(|grant| grant.target != *target);

@@ -6,7 +6,7 @@ use wardroom_state::command::{Command, CredentialChange, MemoryReceipt, RetireCh
 use wardroom_state::model::credential::{CredentialKey, DatabaseCheck, Identity, Kind, Stage, Use};
 use wardroom_state::model::ids::{NodeId, RotationId, SecretId, ServiceId};
 use wardroom_state::model::node::NodeState;
-use wardroom_state::model::rotation::RotationSteer;
+use wardroom_state::model::rotation::{RotationPhase, RotationSteer};
 use wardroom_state::model::secret::Schedule;
 use wardroom_state::model::service::{Executor, Mode, OnChange, Reload};
 use wardroom_state::model::unconfirmed_copy::RENDERED_FILES_LABEL;
@@ -40,6 +40,13 @@ impl Site {
         site.change(CredentialChange::SetRetireAfter { secret: db(), ms: 0 });
         site.cluster.service("web", Mode::Global, vec![TestCluster::grant("db", change)]);
         site.settle();
+        site
+    }
+
+    fn with_scheduled_account() -> Self {
+        let mut site = Self::new(Kind::Account, OnChange::Restart);
+        site.cluster.set_max_age("db", 24 * HOUR_MS);
+        site.cluster.set_schedule("db", Some(Schedule::Follow { from: "pg:app".into(), every_ms: 0 }));
         site
     }
 
@@ -205,10 +212,18 @@ fn a_credential_stays_valid_for_a_rollback_unless_it_is_erased_or_needed() {
 }
 
 #[test]
+fn the_previous_account_stays_valid_until_the_next_rotation_if_its_successor_has_failed() {
+    let mut site = Site::with_scheduled_account();
+    let rotation = site.start_rotation(2);
+    let (phase, progress, message) = (RotationPhase::Failed, Vec::new(), String::new());
+    site.cluster.apply(Command::AdvanceRotation { rotation, phase, progress, message });
+    site.settle();
+    assert!(site.uses(1).iter().any(|reason| matches!(reason, Use::TimeToGoBack { .. })), "{:?}", site.uses(1));
+}
+
+#[test]
 fn the_previous_account_stays_valid_until_the_next_rotation_while_the_current_one_is_refused() {
-    let mut site = Site::new(Kind::Account, OnChange::Restart);
-    site.cluster.set_max_age("db", 24 * HOUR_MS);
-    site.cluster.set_schedule("db", Some(Schedule::Follow { from: "pg:app".into(), every_ms: 0 }));
+    let mut site = Site::with_scheduled_account();
     site.rotate(2);
     assert_eq!(site.uses(1), []);
     let check = DatabaseCheck { refused_version: Some(2), ..DatabaseCheck::default() };
@@ -249,6 +264,18 @@ fn a_rendered_file_keeps_its_version_in_use() {
     assert!(
         matches!(&site.uses(1)[0], Use::RenderedFile { location: place } if place.starts_with("/dev/shm/app.conf"))
     );
+}
+
+#[test]
+fn the_restart_of_a_sidecar_is_no_proof_for_the_readers_of_its_file() {
+    let mut site = Site::new(Kind::Key, OnChange::Restart);
+    site.cluster
+        .update("web", |spec| spec.run.command = ["render", "--secrets-dir=/run/secrets"].map(String::from).into());
+    site.settle();
+    site.rotate(2);
+    site.prove("w1", 1);
+    site.prove("w2", 1);
+    assert!(matches!(site.uses(1)[..], [Use::InMemory { service: None, .. }, ..]), "{:?}", site.uses(1));
 }
 
 #[test]

@@ -154,7 +154,8 @@ pub enum Readers {
     Host,
     /// The readers of a file that `wardroom render` has written, which nobody watches.
     Rendered,
-    /// The containers that the program of `wardroom run` has started, or the readers of what it has printed or copied.
+    /// The containers that the program of `wardroom run` has started, or the readers of what it or a sidecar has
+    /// printed or copied.
     PassedOn,
 }
 
@@ -173,7 +174,7 @@ impl MemoryCopy {
             Readers::Host if self.programs.is_empty() => "an unidentified program".to_owned(),
             Readers::Host => self.programs.join(", "),
             Readers::Rendered => "a reader of a rendered file".to_owned(),
-            Readers::PassedOn => "a program or container that got the value from `run`".to_owned(),
+            Readers::PassedOn => "a program or container that got the value from `run` or a sidecar".to_owned(),
         };
         format!("{programs} on {}", self.hostname)
     }

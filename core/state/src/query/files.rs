@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use wardroom_records::PASSES_ON_LABEL;
+use wardroom_records::passes_values_on;
 
 use crate::encoding::Feature;
 use crate::model::file_record::{FileRecord, FileRecordKey, MemoryCopy, Readers, Reading};
@@ -11,6 +11,7 @@ use crate::model::service::Executor;
 use crate::model::task::{Task, TaskState};
 use crate::model::unconfirmed_copy::RENDERED_FILES_LABEL;
 use crate::store::State;
+use crate::validate::CONFIG_PREFIX;
 
 impl State {
     /// Returns who may still have the value of a file in memory, or `None` if it is proved that nobody has.
@@ -36,20 +37,21 @@ impl State {
     pub(crate) fn new_memory_copy(&self, key: &FileRecordKey) -> Option<MemoryCopy> {
         let task = self.tasks().get(&key.task).filter(|task| !self.syncs_swarm(task))?;
         let hostname = self.nodes().get(&key.node)?.hostname.clone();
+        let unwatched =
+            |readers| if self.needs_unwatched_copy(key, readers, &hostname) { readers } else { Readers::Task };
+        let is_config = self.secret_name(&key.secret).starts_with(CONFIG_PREFIX);
         let readers = match self.services().get(&task.service) {
-            Some(service) if service.spec.one_off => {
-                [(RENDERED_FILES_LABEL, Readers::Rendered), (PASSES_ON_LABEL, Readers::PassedOn)]
-                    .into_iter()
-                    .find_map(|(label, readers)| service.spec.labels.contains_key(label).then_some(readers))
-                    .filter(|readers| self.needs_unwatched_copy(key, *readers, &hostname))
-                    .unwrap_or(Readers::Task)
+            Some(service) if service.spec.one_off && service.spec.labels.contains_key(RENDERED_FILES_LABEL) => {
+                unwatched(Readers::Rendered)
             }
-            Some(service)
-                if service.run_spec_of(task.generation).is_some_and(|run| run.executor == Executor::Files) =>
-            {
-                Readers::Host
-            }
-            _ => Readers::Task,
+            Some(service) => match service.run_spec_of(task.generation) {
+                Some(run) if run.executor == Executor::Files && !service.spec.one_off => Readers::Host,
+                run if passes_values_on(&service.spec.labels, run.map_or(&[], |run| &run.command)) && !is_config => {
+                    unwatched(Readers::PassedOn)
+                }
+                _ => Readers::Task,
+            },
+            None => Readers::Task,
         };
         // Nobody has seen an orphaned task end.
         if readers == Readers::Task && task.status.state.is_final() && task.status.state != TaskState::Orphaned {

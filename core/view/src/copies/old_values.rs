@@ -3,8 +3,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
+use wardroom_api::ClusterView;
 use wardroom_api::v1::{Rotation, RotationPhase, Secret, Service, Task};
-use wardroom_api::{ClusterView, PASSES_ON_LABEL};
 
 use super::reads;
 use crate::{credentials, format, grants, members, rotations, secrets, service_status};
@@ -232,7 +232,7 @@ fn service_obstacle(
 fn has_unwatched_programs(view: &ClusterView, secret: &Secret, version: u32) -> bool {
     let mut specs = view.services_granted(&secret.id).flat_map(|service| &service.spec);
     let mut files = view.file_records_of_secret(&secret.id).chain(view.unconfirmed_copies.owned_by(&secret.id));
-    specs.any(|spec| spec.labels.contains_key(PASSES_ON_LABEL))
+    specs.any(wardroom_api::v1::ServiceSpec::passes_values_on)
         && secrets::is_value_stored(view, &secret.id, version)
         && files.any(|file| file.version == version && (file.memory.is_some() || secrets::may_be_in_memory(file)))
 }
