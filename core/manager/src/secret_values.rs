@@ -129,6 +129,9 @@ pub(crate) fn replacement_refusal(
     if is_cut_off(new) && !is_cut_off(current) {
         return replaced(secret).refusal("ends in the middle of a key or of JSON");
     }
+    if pem_line_count(new) == Some(1) && pem_line_count(current) > Some(1) {
+        return replaced(secret).refusal("is a key whose line breaks are missing or escaped");
+    }
     if let Some(refusal) = Placeholder::filler_refusal(trim_value(new).expose(), current.expose(), replaced(secret)) {
         return Some(refusal);
     }
@@ -244,6 +247,13 @@ fn is_cut_off(value: &SecretBytes) -> bool {
     let is_open_object = text.expose().starts_with(b"{")
         && serde_json::from_slice::<serde_json::Value>(text.expose()).is_err_and(|error| error.is_eof());
     is_open_object || count("-----BEGIN ") > count("-----END ")
+}
+
+/// Returns `None` unless the value is a PEM file, possibly in quotes.
+fn pem_line_count(value: &SecretBytes) -> Option<usize> {
+    let text = trim_value(value);
+    let text = text.expose().strip_prefix(b"\"").unwrap_or(text.expose());
+    text.starts_with(b"-----BEGIN ").then(|| text.split(|byte| *byte == b'\n').count())
 }
 
 /// Whether `current` is one bare line of text, and `new` is one only after `--trim`. JSON's parsers do not mind that.

@@ -65,6 +65,10 @@ pub async fn compare(
             let text = format!("{subject}: the file has the value of the revoked version {number}");
             return Err(Report::new(Exit::Conflict, text).hint("nothing was changed; put another value in the file"));
         }
+        Some(Replaced::Since(number)) if (1..number).contains(&secret.current) => {
+            let text = format!("{subject}: the file has the value of version {number}, which was rolled back");
+            return Err(Report::new(Exit::Conflict, text).hint("nothing was changed; put another value in the file"));
+        }
         Some(Replaced::Since(version)) => {
             format!("the file still has the value of version {version}, which has since been replaced")
         }
