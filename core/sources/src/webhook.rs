@@ -187,7 +187,9 @@ fn split_credentials(url: &str) -> (Zeroizing<String>, Option<Zeroizing<String>>
     let authority = after_scheme.split(['/', '?']).next().unwrap_or_default();
     let Some((credentials, _)) = authority.rsplit_once('@') else { return (Zeroizing::new(url.to_owned()), None) };
 
-    let plain_credentials: Zeroizing<Vec<u8>> = Zeroizing::new(percent_decode_str(credentials).collect());
+    // The colon is required even without a password.
+    let plain_credentials: Zeroizing<Vec<u8>> =
+        Zeroizing::new(percent_decode_str(credentials).chain((!credentials.contains(':')).then_some(b':')).collect());
     let encoded_credentials = Zeroizing::new(STANDARD.encode(&*plain_credentials));
 
     let host_and_path = &after_scheme[credentials.len() + "@".len()..];

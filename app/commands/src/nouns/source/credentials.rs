@@ -274,13 +274,12 @@ fn configure_vault(
         definition.set(Key::SecretId, text_file::read(path, input)?);
     } else if let Some(path) = &add.token_file {
         definition.set(Key::Token, text_file::read(path, input)?);
-    } else if let Some(token) = env_var(&["VAULT_TOKEN", "BAO_TOKEN"]).filter(|_| add.cert_file.is_none()) {
+    } else if add.cert_file.is_none()
+        && let Some(token) = env_var(&["VAULT_TOKEN", "BAO_TOKEN"])
+            .or_else(|| read_client_file("BAO_TOKEN_PATH", ".vault-token", env_var, input))
+    {
         definition.set(Key::Token, token);
-    } else if definition.get(Key::Certificate).is_some() {
-        return Ok(());
-    } else if let Some(token) = read_home_file(".vault-token", env_var, input) {
-        definition.set(Key::Token, token);
-    } else {
+    } else if definition.get(Key::Certificate).is_none() {
         return Err(Report::usage("no Vault credentials were found").hint(
             "log in with `vault login` first, or use --token-file, --role-id with --secret-id-file, or --cert-file \
              with --key-file",

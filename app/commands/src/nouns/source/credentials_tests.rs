@@ -43,6 +43,8 @@ fn vault_logins_come_from_its_variables_and_files() {
     let file = format!("{}/.vault-token", home.1);
     let tls = [("BAO_CLIENT_CERT", &*file), ("BAO_CLIENT_KEY", &file), ("BAO_TOKEN", "t"), ("VAULT_TOKEN", "stale")];
     assert_eq!(definition_for("v vault --endpoint https://w", &tls[..3]).unwrap().get(Key::Token), Some("t"));
+    let saved = definition_for("v vault --endpoint https://w", &[tls[0], tls[1], ("BAO_TOKEN_PATH", &file)]).unwrap();
+    assert_eq!(saved.get(Key::Token), Some("from-home"));
     assert_eq!(definition_for("v vault", &tls).err().unwrap(), "VAULT_TOKEN and BAO_TOKEN differ");
     assert_eq!(definition_for("v vault", &[home]).err().unwrap(), "--endpoint is required");
     assert_eq!(definition_for("v vault --endpoint https://w", &[]).err().unwrap(), "no Vault credentials were found");
