@@ -322,7 +322,9 @@ fn a_service_is_edited_as_text() {
     play.shows("the text is unchanged");
     play.keys("e");
     let wrong = text.replace("replicas:", "replica:");
-    play.send(Msg::Edited(Ok(wrong.into_bytes())));
+    play.send(Msg::Edited(Ok(wrong.clone().into_bytes())));
+    // Reopening the editor and saving without a change keeps the draft.
+    play.keys("e").send(Msg::Edited(Ok(wrong.into_bytes())));
     play.shows("`replica` is not a valid key; did you");
     play.shows("e reopens the editor");
     play.keys("ye");

@@ -509,6 +509,13 @@ mod tests {
     }
 
     #[test]
+    fn a_long_name_is_cut_after_the_optional_columns() {
+        let columns = [Column::new("NAME"), Column::new("USED BY").optional(1), Column::new("AGE").right_aligned()];
+        assert_eq!(fit(&columns, &[57, 70, 3], 100).widths, [57, 36, 3]);
+        assert_eq!(fit(&columns, &[70, 57, 3], 100).widths, [50, 43, 3]);
+    }
+
+    #[test]
     fn an_empty_column_is_left_out() {
         assert!(drawn(40, &["", ""]).starts_with(" LABELS   SIZE"));
     }

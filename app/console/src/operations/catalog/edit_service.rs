@@ -19,6 +19,8 @@ pub struct EditedService {
     pub service_id: String,
     pub version: u64,
     pub text: Vec<u8>,
+    /// The text of `version`, before the edit.
+    pub before: Vec<u8>,
 }
 
 pub fn stack_file(spec: &ServiceSpec) -> String {
@@ -34,7 +36,7 @@ pub fn begin_edit(service: &Service) -> Result<EditedService, EditError> {
     if !is_lossless {
         return Err(EditError::NoStackFile { service: service_name(service).to_owned() });
     }
-    Ok(EditedService { service_id: service.id.clone(), version: service.version_index, text })
+    Ok(EditedService { service_id: service.id.clone(), version: service.version_index, before: text.clone(), text })
 }
 
 pub fn page(edited: EditedService) -> Page {

@@ -84,9 +84,9 @@ pub fn on_editor_closed(model: &mut Model, response: Result<Vec<u8>, EditorError
         Err(error) => return model.show_message(Level::Bad, error.to_string()),
     };
     let page = match editing {
-        Editing::Service(before) if text != before.text => edit_service::page(EditedService { text, ..before }),
-        Editing::Config(before) if text != before.text => {
-            edit_config::page(EditedConfig { text, ..before }, &model.cluster)
+        Editing::Service(draft) if text != draft.before => edit_service::page(EditedService { text, ..draft }),
+        Editing::Config(draft) if text != draft.before => {
+            edit_config::page(EditedConfig { text, ..draft }, &model.cluster)
         }
         _ => return model.show_message(Level::Info, "the text is unchanged"),
     };
