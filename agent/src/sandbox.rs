@@ -55,9 +55,9 @@ pub enum PrivateMountError {
     ServicePaths(PathBuf),
 }
 
-/// Whether this process's parent is PID 1, which usually means that systemd has started it.
+/// Whether systemd has started this process. PID 1 is also the parent of any process whose own parent has exited.
 pub fn is_system_service() -> bool {
-    getppid() == Some(Pid::INIT)
+    getppid() == Some(Pid::INIT) && std::env::var_os("INVOCATION_ID").is_some()
 }
 
 /// Whether this process runs in a user namespace that maps only part of the host's user ids.
