@@ -316,6 +316,9 @@ fn an_unchanged_stack_file_does_not_restore_a_replaced_value() {
     let version = ask(&demo, "GET /secrets/db", &Value::Null).1["Version"]["Index"].clone();
     let (code, refused) = ask(&demo, &format!("POST /secrets/db/update?version={version}"), &created);
     assert!(code == 400 && refused.to_string().contains("the value of version 1 of secret db"), "{refused}");
+    let template = json!({ "Name": "db", "Data": next, "Templating": { "Name": "golang" } });
+    let (code, refused) = ask(&demo, &format!("POST /secrets/db/update?version={version}"), &template);
+    assert!(code == 400 && refused.to_string().contains("template driver"), "{refused}");
 }
 
 #[test]

@@ -169,6 +169,17 @@ fn only_a_failure_of_its_own_update_is_blamed_on_the_version() {
 }
 
 #[test]
+fn a_version_has_failed_once_docker_gives_up_restarting_its_task() {
+    let tasks = [task("old", "running"), task("new", "failed"), task("new", "failed")];
+    let has_failed = |max_attempts: u32| {
+        let mut service = moved_by("r1", "completed");
+        service["Spec"]["TaskTemplate"]["RestartPolicy"] = json!({ "MaxAttempts": max_attempts });
+        step(&after_update(Phase::Rolling), service, &tasks).contains("exit 3")
+    };
+    assert_eq!([0, 1, 2].map(has_failed), [false, true, false]);
+}
+
+#[test]
 fn a_paused_deployment_of_only_a_secret_is_no_obstacle_once_no_task_works() {
     let mut service = deployed("old", "older", "paused");
     assert_eq!(step(&journal(Phase::Rolling), service.clone(), &[task("old", "failed")]), "move");

@@ -204,8 +204,11 @@ pub(crate) fn plan_rotation(snapshot: &SwarmSnapshot, secret: &VersionedSecret, 
 
     let stack_warning = if renews_base {
         format!("keeps the new value if the stack names {base_name} as `external`, and fails if its `file` is outdated")
-    } else {
+    } else if base_name == secret.name {
         "restores the old version; to keep the new one, rotate with --erase-old".to_owned()
+    } else {
+        // `config rotate` lacks this option.
+        format!("restores the old version; to keep the new one, use `secret rotate --erase-old {}`", secret.name)
     };
     let detail = "with the new version in the same files; deploying, scaling or draining meanwhile can stop them all";
     let mut change =

@@ -22,7 +22,7 @@ pub(super) fn withdrawal_steps(view: &ClusterView, secret: &Secret, leaked: &[Cr
         steps.push(end_sessions_step(view, secret, &accounts));
         steps.extend(other_access_step(secret, &accounts));
     }
-    if let Some(newest_key) = keys.last() {
+    if let Some(newest_key) = keys.iter().max_by_key(|key| key.since_ms) {
         steps.push(match keys.iter().rfind(|key| credentials::is_open(key)) {
             Some(open_key) => unfinished_step(Goal::Retired, view, secret, open_key),
             None => Step::done(Goal::Retired, format!("its hook succeeded on {}", format_time(newest_key.since_ms))),

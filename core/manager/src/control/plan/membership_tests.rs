@@ -5,13 +5,14 @@ use std::collections::BTreeMap;
 use wardroom_api::v1::{CheckLevel, Plan as Wire, PlanAction};
 use wardroom_state::command::Command;
 use wardroom_state::model::constraint::Constraint;
+use wardroom_state::model::ids::SecretId;
 use wardroom_state::model::node::{Availability, Node, NodeState, Role};
 use wardroom_state::model::service::{Mode, OnChange, ServiceSpec};
 
 use super::*;
 use crate::control::nodes::NodeChange;
 use crate::membership::QuorumRisk;
-use crate::reconcile::cluster_fixture::{TestCluster, node_id};
+use crate::reconcile::cluster_fixture::{Programs, TestCluster, node_id};
 
 const NOTHING: NodeChange = NodeChange { availability: None, role: None, labels: None };
 
@@ -79,6 +80,18 @@ fn draining_the_last_suitable_node_of_a_service_gives_a_warning() {
     let plan = update(&cluster, "w1", &drain);
     assert!(texts(&plan, CheckLevel::Warn).contains("no other node is currently suitable for web"));
     assert!(steps(&plan).contains(&(PlanAction::Cut, "service web")));
+}
+
+#[test]
+fn a_drain_does_not_promise_to_move_a_task_that_lacks_a_revoked_file() {
+    let mut cluster = TestCluster::with_workers(2);
+    cluster.programs = Programs::ReadAtStart;
+    cluster.secret("db");
+    cluster.service("web", Mode::Replicated(2), vec![TestCluster::grant("db", OnChange::Swap)]);
+    cluster.settle();
+    cluster.apply(Command::RevokeSecret { secret: SecretId::new("db"), version: None, expected: None });
+    let drain = NodeChange { availability: Some(Availability::Drain), ..NOTHING };
+    assert!(steps(&update(&cluster, "w1", &drain)).contains(&(PlanAction::Cut, "service web")));
 }
 
 #[test]
