@@ -27,9 +27,9 @@ fn an_incomplete_file_replaces_no_key() {
 fn a_key_without_its_line_breaks_replaces_none() {
     let demo = demo();
     let key = |end: &str| format!("-----BEGIN PRIVATE KEY-----{end}Zq8vT2mBx4Kd77LmPq91{end}-----END PRIVATE KEY-----");
-    demo.feed(&["secret", "create", "key", "-"], key("\n").as_bytes()).ok();
+    demo.feed(&["secret", "create", "pem", "-"], key("\n").as_bytes()).ok();
     for end in [" ", r"\n"] {
-        demo.feed(&["secret", "rotate", "key", "-", "--yes"], key(end).as_bytes()).refused(7, &["line breaks"]);
+        demo.feed(&["secret", "rotate", "pem", "-", "--yes"], key(end).as_bytes()).refused(7, &["line breaks"]);
     }
 }
 

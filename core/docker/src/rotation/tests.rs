@@ -174,7 +174,7 @@ fn a_version_has_failed_once_docker_gives_up_restarting_its_task() {
     let has_failed = |max_attempts: u32| {
         let mut service = moved_by("r1", "completed");
         service["Spec"]["TaskTemplate"]["RestartPolicy"] = json!({ "MaxAttempts": max_attempts });
-        step(&after_update(Phase::Rolling), service, &tasks).contains("exit 3")
+        step(&after_update(Phase::Rolling), service, &tasks).contains("fail with this version")
     };
     assert_eq!([0, 1, 2].map(has_failed), [false, true, false]);
 }
