@@ -3,6 +3,7 @@
 //! The `slot` module determines the state of each slot, that is, of each replica together with the tasks that have run
 //! for it. This module combines those states with the leader's status of the service's update.
 
+mod placement;
 mod slot;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -119,7 +120,7 @@ pub fn desired_tasks(view: &ClusterView, service: &Service, tasks: &[&Task]) -> 
         return spec.replicas as usize;
     }
     let with_task = tasks.iter().filter(|task| format::is_active(task)).map(|task| &task.node_id);
-    BTreeSet::from_iter(slot::eligible_nodes(view, spec).map(|node| &node.id).chain(with_task)).len()
+    BTreeSet::from_iter(placement::eligible_nodes(view, spec).map(|node| &node.id).chain(with_task)).len()
 }
 
 /// The status of a service, including the outcome of its last update.

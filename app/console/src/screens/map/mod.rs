@@ -7,6 +7,7 @@
 
 mod attention;
 mod card;
+mod file_look;
 mod first_steps;
 mod headline;
 mod latest;
