@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use serde_json::{Value, json};
-use wardroom_api::spec::mistakes::{VAR_RUN_SECRETS, is_var_run};
+use wardroom_api::spec::mistakes::{VAR_RUN_SECRETS, has_usable_var_run};
 use wardroom_api::v1::{Mount, MountKind, RunSpec};
 use wardroom_engine::objects::Selinux;
 use wardroom_engine::percent_encode;
@@ -103,9 +103,7 @@ fn mounts_and_binds(job: &Job, selinux: Selinux, goes_in_binds: fn(&Mount) -> bo
     let is_path_taken = job.run.mounts.iter().any(|mount| Path::new(&mount.target).starts_with(CONTAINER_SECRETS_DIR));
     // The engine mounts shorter paths first, before it resolves links. So a mount at `/var/run`, which leads to `/run`
     // in most images, can cover `/run/secrets`, but not the longer path to it.
-    let is_covered = job.run.mounts.iter().any(|mount| is_var_run(mount) && !mount.read_only)
-        && job.run.mounts.iter().all(|mount| !Path::new(&mount.target).starts_with(VAR_RUN_SECRETS));
-    let targets = [is_covered.then_some(VAR_RUN_SECRETS), Some(CONTAINER_SECRETS_DIR)];
+    let targets = [has_usable_var_run(&job.run).then_some(VAR_RUN_SECRETS), Some(CONTAINER_SECRETS_DIR)];
     for target in targets.into_iter().flatten().filter(|_| !is_path_taken) {
         let dir = job.secrets_dir.display().to_string();
         if selinux == Selinux::Enforced {

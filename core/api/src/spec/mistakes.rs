@@ -34,9 +34,8 @@ pub enum Mistake {
 /// file paths of the service's secrets.
 pub fn find_in_service(run: &RunSpec, targets: &[&str]) -> Vec<Mistake> {
     let mut mistakes: Vec<Mistake> = targets.iter().filter_map(|target| find_in_target(run, target, targets)).collect();
-    // The worker mounts the secrets into a writable `/var/run` again.
     let hides_secrets =
-        |mount: &&Mount| Path::new(&mount.target) == VAR_RUN_SECRETS || (is_var_run(mount) && mount.read_only);
+        |mount: &&Mount| Path::new(&mount.target) == VAR_RUN_SECRETS || (is_var_run(mount) && !has_usable_var_run(run));
     let hiding = run.mounts.iter().find(hides_secrets).filter(|_| !targets.is_empty());
     mistakes.extend(hiding.map(|mount| Mistake::HiddenSecrets { mount: mount.target.clone() }));
     let Some(options) = &run.options else { return mistakes };
@@ -114,7 +113,13 @@ fn find_in_target(run: &RunSpec, target: &str, all_targets: &[&str]) -> Option<M
     Some(Mistake::TargetInMount { target: target.to_owned(), mount: mount.target.clone() })
 }
 
-pub fn is_var_run(mount: &Mount) -> bool {
+/// Whether the service has a mount at `/var/run` into which the worker can mount the secrets again.
+pub fn has_usable_var_run(run: &RunSpec) -> bool {
+    run.mounts.iter().any(|mount| is_var_run(mount) && !mount.read_only)
+        && run.mounts.iter().all(|mount| !Path::new(&mount.target).starts_with(VAR_RUN_SECRETS))
+}
+
+fn is_var_run(mount: &Mount) -> bool {
     Path::new(&mount.target) == "/var/run"
 }
 
@@ -148,6 +153,18 @@ mod tests {
                 vec![Mount { kind: kind.into(), source: source.into(), target: mount.into(), ..Mount::default() }];
             let mistakes = find_in_service(&RunSpec { mounts, ..RunSpec::default() }, &[target]);
             assert_eq!(!mistakes.is_empty(), is_wrong, "{target} with {mount}");
+        }
+    }
+
+    #[test]
+    fn a_mount_at_var_run_must_leave_room_for_the_secrets() {
+        let mount = |target: &str, read_only| Mount { target: target.into(), read_only, ..Mount::default() };
+        for mounts in
+            [vec![mount("/var/run", true)], vec![mount("/var/run", false), mount("/var/run/secrets/x", false)]]
+        {
+            let run = RunSpec { mounts, ..RunSpec::default() };
+            assert_eq!(find_in_service(&run, &["key"]), [Mistake::HiddenSecrets { mount: "/var/run".into() }]);
+            assert_eq!(find_in_service(&run, &[]), []);
         }
     }
 

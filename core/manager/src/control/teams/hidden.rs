@@ -28,6 +28,9 @@ pub(crate) fn hide_from_member(member: Option<Member<'_>>, object: &mut v1::Obje
 
 /// Removes the other teams' secrets and settings from those that have a value of the secret.
 fn hide_foreign_copies(member: Member<'_>, secret: &mut v1::Secret) {
+    if secret.shared_values.is_empty() && secret.shared_settings.is_empty() {
+        return;
+    }
     let (state, id) = (member.state, SecretId::new(secret.id.as_str()));
     let own_values: Vec<_> = state.shared_values(&id).filter(|shared| member.sees_value(shared)).collect();
     secret
